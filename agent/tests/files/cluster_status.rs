@@ -6,7 +6,7 @@ use model::role::{S3, Snapshots};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use time::{Duration, OffsetDateTime};
-use workstation::status::{
+use workstation::health::{
     ApiServerProbe, Certificate, ClusterStatus, Expected, Observations, Probe, Refusal, Token, VipProbe,
     evaluate,
 };

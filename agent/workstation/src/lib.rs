@@ -3,7 +3,8 @@
 //! | layer | modules | job |
 //! |---|---|---|
 //! | commands | [`commands`] | flags, prompts and results, with one module for each command |
-//! | features | [`apply`], [`upgrade`], [`status`] and their siblings | the work of the commands; none imports another |
+//! | features | [`apply`], [`upgrade`] and their siblings | the work of the commands; none imports another |
+//! | verdict | [`health`] | the one definition of a healthy cluster, in which every operation ends |
 //! | client | [`client`] | the connections to a cluster: Kubernetes, the node API and rollouts |
 //! | project | [`project`] | the files in the cluster directory |
 //! | console | [`console`] | progress and warnings |
@@ -18,6 +19,7 @@ pub mod apply;
 pub mod client;
 pub mod commands;
 pub mod console;
+pub mod health;
 pub mod image;
 pub mod lifecycle;
 pub mod local;
@@ -28,6 +30,5 @@ pub mod report;
 pub mod restore;
 pub mod rotation;
 pub mod snapshot;
-pub mod status;
 pub mod support;
 pub mod upgrade;

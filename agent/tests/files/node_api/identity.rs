@@ -10,11 +10,11 @@ use super::{Site, kubernetes};
 use host::server::Response;
 use model::ledger::summary::Summary;
 use model::pki::KeyType;
-use workstation::client::node_api::health;
+use workstation::client::node_api::reports;
+use workstation::health::ledgers;
 use workstation::project::secrets::Secrets;
 use workstation::project::seeds::{self, existing};
 use workstation::rotation::start::{Key, Request};
-use workstation::status::ledgers;
 
 const CONTROL_PLANES: [&str; 3] = ["master1", "master2", "master3"];
 
@@ -140,7 +140,7 @@ fn status_names_the_node_whose_keys_or_ledger_differ() {
         script.summaries = CONTROL_PLANES.map(|name| (name.into(), summary.clone())).into();
         edit(script.summaries.get_mut("master3").unwrap());
         drop(script);
-        let found = ledgers::findings(&fleet, &health::collect(&fleet, &fleet.all()));
+        let found = ledgers::findings(&fleet, &reports::collect(&fleet, &fleet.all()));
         Vec::from_iter(found.iter().map(|it| format!("{}: {}; {}", it.about, it.what, it.remedy))).join("\n")
     };
     assert_eq!(findings(&site.secrets, &|_| {}), "");

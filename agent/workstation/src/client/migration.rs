@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::node_api::health::Health;
+use super::node_api::reports::Health;
 use crate::project::cluster_file::Cluster;
 use host::api::objects;
 use model::image::VERSION_LABEL;

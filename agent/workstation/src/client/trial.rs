@@ -8,7 +8,7 @@ use serde::de::IgnoredAny;
 use crate::client::diff::Diff;
 use crate::client::ledger;
 use crate::client::node_api::Fleet;
-use crate::client::node_api::{Cause, NodeError, Runner, health};
+use crate::client::node_api::{Cause, NodeError, Runner, reports};
 use crate::project::cluster_file::Node;
 use host::poll::Poller;
 use model::config::trial::{Phase, Trial};
@@ -89,7 +89,7 @@ pub fn apply(
                 Phase::Committed => {
                     runner.report(
                         node,
-                        &format!("applied; status: {}", health::summary(&fleet.get(node, View::Status))),
+                        &format!("applied; status: {}", reports::summary(&fleet.get(node, View::Status))),
                     );
                     return Ok(());
                 }

@@ -3,15 +3,15 @@
 use super::completion;
 use super::flags::{Context, FleetAccess, SecretsFlags};
 use super::prompt::confirm;
-use crate::client::node_api::{Fleet, Runner, health};
+use crate::client::node_api::{Fleet, Runner, reports};
 use crate::console;
+use crate::health::{self, Finding, Reason};
 use crate::project::cluster_file::Node;
 use crate::restore::keys::{self, Keys};
 use crate::restore::plan::{Plan, names};
 use crate::restore::source::Source;
 use crate::restore::undo::{self, Undo};
 use crate::restore::{READY_TIMEOUT, execute, health_after_bootstrap};
-use crate::status::{self, Finding, Reason};
 use clap_complete::ArgValueCompleter;
 use host::api::kubeconfig::Kubeconfig;
 use model::error::{CliError, CliResult, Exit};
@@ -132,7 +132,7 @@ impl Flags {
                 "remove --node",
             ));
         }
-        let (preview, health) = (Runner::new(fleet, true, self.json), health::collect(fleet, &fleet.all()));
+        let (preview, health) = (Runner::new(fleet, true, self.json), reports::collect(fleet, &fleet.all()));
         let (node, data) = match undo::plan(&preview, &health)? {
             Undo::Restore(node, data) => (node, data),
             Undo::Unfence(nodes) => return self.unfence(&preview, request, &nodes),
@@ -184,7 +184,7 @@ impl Flags {
         let is_complete = plan.lost_members.is_empty() && plan.other_unreachable.is_empty();
         let timeout = if is_complete { SETTLE_TIMEOUT } else { Duration::ZERO };
         let findings = Kubeconfig::read(&path).ok().map(|config| {
-            let check = || match status::check(&config, Some(&fleet.cluster), Some(fleet)).0 {
+            let check = || match health::check(&config, Some(&fleet.cluster), Some(fleet)).0 {
                 Ok(status) => status.findings,
                 Err(error) => vec![Finding {
                     reason: Reason::ApiUnavailable,
@@ -193,7 +193,7 @@ impl Flags {
                     remedy: "run `kindling status`".into(),
                 }],
             };
-            status::settle(timeout, check, |it| runner.print(&format!("waiting: {}: {}", it.about, it.what)))
+            health::settle(timeout, check, |it| runner.print(&format!("waiting: {}: {}", it.about, it.what)))
         });
         let result = match findings.as_deref() {
             Some([]) => "and its reachable nodes are ready".into(),

@@ -9,7 +9,7 @@ use super::flags::Selector;
 use super::output::print_results;
 use super::prompt::confirm;
 use crate::client::node_api::results::{PerNode, successes};
-use crate::client::node_api::{Cause, Fleet, NodeError, Runner, health};
+use crate::client::node_api::{Cause, Fleet, NodeError, Runner, reports};
 use crate::lifecycle::shutdown::ROLE_ORDER;
 use crate::project::cluster_file::Node;
 use model::error::{CliError, CliResult, Exit};
@@ -47,7 +47,7 @@ fn selected<'f>(fleet: &'f Fleet, selector: &Selector) -> Result<Vec<&'f Node>, 
 
 /// Returns the selected nodes in the order of the change, each with its error if it does not respond.
 pub fn probe<'f>(fleet: &'f Fleet, selector: &Selector) -> Result<Vec<PerNode<'f, ()>>, CliError> {
-    Ok(health::collect(fleet, &selected(fleet, selector)?)
+    Ok(reports::collect(fleet, &selected(fleet, selector)?)
         .into_iter()
         .map(|(node, status)| (node, status.map(drop)))
         .collect())

@@ -6,10 +6,10 @@ use super::flags::{ClusterAccess, CredentialFlag};
 use super::output::print_results;
 use crate::client::connector;
 use crate::client::kubernetes;
-use crate::client::node_api::{Fleet, health, results};
+use crate::client::node_api::{Fleet, reports, results};
 use crate::console::Console;
-use crate::status::node_reports::findings;
-use crate::status::{self, Finding, Health, Reason};
+use crate::health::node_reports::findings;
+use crate::health::{self, Finding, Health, Reason};
 use host::kube::KubeError;
 use model::error::{CliError, CliResult, Exit};
 use serde_json::json;
@@ -24,7 +24,7 @@ pub fn run(access: &ClusterAccess, credential: &CredentialFlag, json: bool) -> C
     let fleet = (!is_forwarded && credential.is_available(&access.file))
         .then(|| credential.connect(&access.file))
         .transpose()?;
-    let (status, reports) = status::check(&config, cluster.as_ref(), fleet.as_ref());
+    let (status, reports) = health::check(&config, cluster.as_ref(), fleet.as_ref());
     let mut status = status.map_err(|error| {
         let has_reports = reports.iter().any(|(_, report)| report.is_ok());
         let (what, remedy) = match kubernetes::check_not_expired(&config) {
@@ -64,7 +64,7 @@ fn remedy(error: &KubeError, has_node_reports: bool) -> &'static str {
 }
 
 /// Prints the nodes' reports if the Kubernetes API has failed.
-fn print_without_api(reports: &[health::Health<'_>], failure: Finding, json: bool) {
+fn print_without_api(reports: &[reports::Health<'_>], failure: Finding, json: bool) {
     if json {
         let (findings, reports) =
             ([vec![failure], findings(reports)].concat(), Vec::from_iter(reports.iter().map(results::entry)));
@@ -73,23 +73,23 @@ fn print_without_api(reports: &[health::Health<'_>], failure: Finding, json: boo
             json!({ "version": 1, "state": Health::Unhealthy, "well": false, "findings": findings, "node_reports": reports })
         );
     } else {
-        print_results(reports, false, || health::describe(reports));
+        print_results(reports, false, || reports::describe(reports));
     }
 }
 
 /// Prints each node's progress until all nodes are ready. With `json`, prints one object per line.
 pub fn watch(access: &ClusterAccess, fleet: &Fleet, timeout: Duration, json: bool) -> CliResult {
     let start = Instant::now();
-    let print = |report: &health::Health<'_>| {
+    let print = |report: &reports::Health<'_>| {
         if json {
             return println!("{}", results::entry(report));
         }
-        println!("[{:>4}s] {}: {}", start.elapsed().as_secs(), report.0.name, health::summary(&report.1));
+        println!("[{:>4}s] {}: {}", start.elapsed().as_secs(), report.0.name, reports::summary(&report.1));
         for fault in report.1.iter().filter_map(|status| status.faults.first()) {
             println!("        remedy: {}", model::text::hidden::shown(&fault.remedy));
         }
     };
-    health::wait(fleet, &fleet.all(), timeout, |it| it.as_ref().is_ok_and(health::is_ready), print)?;
+    reports::wait(fleet, &fleet.all(), timeout, |it| it.as_ref().is_ok_and(reports::is_ready), print)?;
     wait_for_static_pods(access, timeout.saturating_sub(start.elapsed()).min(STATIC_POD_TIMEOUT), |it| {
         let seconds = start.elapsed().as_secs();
         Console { json }.print(format!("[{seconds:>4}s] waiting for {} to be ready", it.about));
@@ -106,8 +106,8 @@ fn wait_for_static_pods(access: &ClusterAccess, timeout: Duration, waiting: impl
     let Ok((config, cluster)) = access.load() else { return };
     let unready = || {
         let findings =
-            status::check(&config, cluster.as_ref(), None).0.into_iter().flat_map(|it| it.findings);
+            health::check(&config, cluster.as_ref(), None).0.into_iter().flat_map(|it| it.findings);
         findings.filter(|it| it.reason == Reason::ComponentUnhealthy).collect()
     };
-    status::settle(timeout, unready, waiting);
+    health::settle(timeout, unready, waiting);
 }

@@ -8,7 +8,7 @@ pub mod volumes;
 use std::time::Duration;
 
 use crate::client::node_api::results::successes;
-use crate::client::node_api::{Cause, Fleet, NodeError, Runner, etcd, health};
+use crate::client::node_api::{Cause, Fleet, NodeError, Runner, etcd, reports};
 use crate::project::cluster_file::Node;
 use model::node_api::call::View;
 use model::node_api::operation::Operation;
@@ -37,7 +37,7 @@ pub struct Power {
 
 /// Returns the healthiest control plane node, preferably another one than `target`.
 fn control_plane<'f>(fleet: &'f Fleet, target: &Node) -> Result<&'f Node, NodeError> {
-    let results = health::collect(fleet, &Vec::from_iter(fleet.cluster.with_role(RoleName::ControlPlane)));
+    let results = reports::collect(fleet, &Vec::from_iter(fleet.cluster.with_role(RoleName::ControlPlane)));
     let best = successes(&results)
         .filter(|(_, status)| status.joined)
         .min_by_key(|(node, status)| (status.faults.len(), node.name == target.name));
@@ -98,7 +98,7 @@ impl Power {
         let results =
             fleet.each(&Vec::from_iter(fleet.cluster.with_role(node.role)), |it| fleet.get(it, View::Status));
         let ready =
-            successes(&results).filter(|(_, status)| health::is_ready(status)).map(|(it, _)| &it.name);
+            successes(&results).filter(|(_, status)| reports::is_ready(status)).map(|(it, _)| &it.name);
         if results.len() > 1 && ready.eq([&node.name]) {
             let remedy = "repair another one first. To accept an outage of the Kubernetes API, add --force";
             return Err(NodeError::failed(
@@ -118,7 +118,7 @@ impl Power {
             return Ok(());
         }
         runner.report(node, "waiting for the reboot");
-        health::wait(
+        reports::wait(
             runner.fleet,
             &[node],
             self.timeout,
@@ -201,7 +201,7 @@ pub fn rejoin(runner: &Runner<'_>, node: &Node) -> Result<(), NodeError> {
 
 /// Refuses while another member may be about to start the restored cluster.
 pub fn unfence(runner: &Runner<'_>, node: &Node, force: bool) -> Result<(), NodeError> {
-    for (member, result) in health::collect(runner.fleet, &runner.fleet.etcd_nodes()) {
+    for (member, result) in reports::collect(runner.fleet, &runner.fleet.etcd_nodes()) {
         let (state, remedy) = match result {
             Ok(status) if status.restoring => {
                 ("is restoring a snapshot", "run `kindling restore` again to finish the restore")

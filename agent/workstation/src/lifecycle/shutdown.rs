@@ -2,7 +2,7 @@
 
 use super::Power;
 use crate::client::node_api::results::{PerNode, successes};
-use crate::client::node_api::{Fleet, NodeError, Runner, etcd, health};
+use crate::client::node_api::{Fleet, NodeError, Runner, etcd, reports};
 use crate::project::cluster_file::Node;
 use model::node_api::operation::Operation;
 use model::role::types::RoleName;
@@ -21,7 +21,7 @@ impl Power {
 
     fn wait_until_off(&self, runner: &Runner<'_>, node: &Node) -> Result<(), NodeError> {
         if !runner.dry_run {
-            health::wait(
+            reports::wait(
                 runner.fleet,
                 &[node],
                 self.timeout,
@@ -38,7 +38,7 @@ impl Power {
         for role in ROLE_ORDER.into_iter().filter(|role| *role != RoleName::Worker && !self.force) {
             let chosen = Vec::from_iter(selected.iter().filter(|node| node.role == role));
             let [_, .., last] = chosen[..] else { continue };
-            let results = health::collect(fleet, &Vec::from_iter(fleet.cluster.with_role(role)));
+            let results = reports::collect(fleet, &Vec::from_iter(fleet.cluster.with_role(role)));
             let running = Vec::from_iter(successes(&results).map(|(node, _)| &node.name));
             let left = running.iter().filter(|name| chosen.iter().all(|node| node.name != ***name)).count();
             let needed = if role == fleet.cluster.etcd_role() { results.len() / 2 + 1 } else { 1 };

@@ -11,7 +11,7 @@ pub mod undo;
 
 use std::time::Duration;
 
-use crate::client::node_api::health::{self, Health};
+use crate::client::node_api::reports::{self, Health};
 use crate::client::node_api::results::successes;
 use crate::client::node_api::{NodeError, Runner};
 use crate::console;
@@ -28,7 +28,7 @@ pub const READY_TIMEOUT: Duration = Duration::from_secs(900);
 /// Queries all nodes. If the members have new disks, first waits until they have bootstrapped an empty cluster.
 pub fn health_after_bootstrap<'f>(runner: &Runner<'f>) -> Result<Vec<Health<'f>>, NodeError> {
     let fleet = runner.fleet;
-    let results = health::collect(fleet, &fleet.all());
+    let results = reports::collect(fleet, &fleet.all());
     let members = || successes(&results).filter(|(node, _)| node.role == fleet.cluster.etcd_role());
     let is_new_cluster = members().all(|(_, status)| !status.joined);
     let joining =
@@ -41,9 +41,9 @@ pub fn health_after_bootstrap<'f>(runner: &Runner<'f>) -> Result<Vec<Health<'f>>
         "waiting for the bootstrap of {}; to restore without a node, power it off",
         names(&joining).join(", ")
     ));
-    let report = |(node, result): &Health<'_>| runner.report(node, &health::summary(result));
-    health::wait(fleet, &joining, READY_TIMEOUT, |it| !it.as_ref().is_ok_and(|it| !it.joined), report)?;
-    Ok(health::collect(fleet, &fleet.all()))
+    let report = |(node, result): &Health<'_>| runner.report(node, &reports::summary(result));
+    reports::wait(fleet, &joining, READY_TIMEOUT, |it| !it.as_ref().is_ok_and(|it| !it.joined), report)?;
+    Ok(reports::collect(fleet, &fleet.all()))
 }
 
 pub fn execute(runner: &Runner<'_>, plan: &Plan<'_>, restore: Operation) -> Result<(), CliError> {

@@ -1,6 +1,6 @@
 //! Decides what a restore does to each node.
 
-use crate::client::node_api::health::Health;
+use crate::client::node_api::reports::Health;
 use crate::client::node_api::results::successes;
 use crate::client::node_api::{Cause, NodeError};
 use crate::project::cluster_file::Node;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::client::node_api::health::Health;
+use crate::client::node_api::reports::Health;
 use crate::client::node_api::results::successes;
 use crate::client::node_api::{Fleet, Runner};
 use crate::project::cluster_file::Node;

@@ -3,10 +3,10 @@
 mod error;
 pub mod etcd;
 mod fleet;
-pub mod health;
 mod locator;
 pub mod old_agents;
 mod probe;
+pub mod reports;
 pub mod results;
 mod runner;
 

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
 
-use super::{Fleet, NodeError, health};
+use super::{Fleet, NodeError, reports};
 use crate::console::Console;
 use crate::project::cluster_file::Node;
 use host::poll::Poller;
@@ -83,15 +83,15 @@ impl<'f> Runner<'f> {
     pub fn wait_until_ready(&self, nodes: &[&Node], timeout: Duration) -> Result<(), NodeError> {
         // While a node starts, its containers still show how they were stopped.
         let last = std::cell::RefCell::new(std::collections::BTreeMap::new());
-        let report = |(node, result): &health::Health<'_>| {
+        let report = |(node, result): &reports::Health<'_>| {
             let mut result = result.clone();
             result.iter_mut().filter(|it| it.agent == Some(State::Running)).for_each(|it| it.faults.clear());
-            let text = health::summary(&result);
+            let text = reports::summary(&result);
             if last.borrow_mut().insert(node.name.clone(), text.clone()).as_ref() != Some(&text) {
                 self.report(node, &text);
             }
         };
-        health::wait(self.fleet, nodes, timeout, |it| it.as_ref().is_ok_and(health::is_ready), report)
+        reports::wait(self.fleet, nodes, timeout, |it| it.as_ref().is_ok_and(reports::is_ready), report)
     }
 
     fn follow(&self, node: &Node, request: OperationRequest, report: &dyn Fn(&str)) -> Result<(), NodeError> {

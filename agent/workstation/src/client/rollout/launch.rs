@@ -10,7 +10,7 @@ use super::{RolloutOptions, seconds, unhealthy};
 use crate::client::kubernetes::refused;
 use crate::client::migration::Migration;
 use crate::client::node_api::Fleet;
-use crate::client::node_api::health;
+use crate::client::node_api::reports;
 use crate::console;
 use crate::project::cluster_file::Node;
 use host::api::objects::{self, Pod};
@@ -61,7 +61,7 @@ impl<'a> Launch<'a> {
         {
             return Ok(());
         }
-        let migration = Migration::of(cluster, &self.nodes, &health::collect(self.fleet, &self.included()));
+        let migration = Migration::of(cluster, &self.nodes, &reports::collect(self.fleet, &self.included()));
         let remedy = match (cluster.adopted, migration.can_finish) {
             (false, true) => return Ok(()),
             (false, false) => {

@@ -9,7 +9,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use crate::client::node_api::results::{PerNode, size, successes};
-use crate::client::node_api::{Fleet, health};
+use crate::client::node_api::{Fleet, reports};
 use crate::commands::flags::Selector;
 use crate::commands::output::print_results;
 use crate::project::cluster_file::Node;
@@ -123,10 +123,10 @@ impl Inspector<'_> {
     }
 
     pub fn status(&self, selector: &Selector) -> CliResult {
-        let results = health::collect(self.fleet, &self.nodes(selector)?);
-        Ok(match print_results(&results, self.json, || health::describe(&results)) {
+        let results = reports::collect(self.fleet, &self.nodes(selector)?);
+        Ok(match print_results(&results, self.json, || reports::describe(&results)) {
             _ if successes(&results).any(|(_, status)| !status.faults.is_empty()) => Exit::Failed,
-            Exit::Done if !successes(&results).all(|(_, status)| health::is_ready(status)) => Exit::Running,
+            Exit::Done if !successes(&results).all(|(_, status)| reports::is_ready(status)) => Exit::Running,
             exit => exit,
         })
     }

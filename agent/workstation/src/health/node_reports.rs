@@ -1,25 +1,25 @@
 //! Adds what the nodes report through the node API to the status of the cluster.
 
 use super::{ClusterStatus, Finding, Health, Reason};
-use crate::client::node_api::health;
+use crate::client::node_api::reports;
 use crate::client::node_api::results::successes;
 use model::text::output::short_list;
 
-pub fn findings(reports: &[health::Health<'_>]) -> Vec<Finding> {
+pub fn findings(reports: &[reports::Health<'_>]) -> Vec<Finding> {
     let faults =
         successes(reports).flat_map(|(node, status)| status.faults.iter().map(move |fault| (node, fault)));
     faults
         .map(|(node, fault)| Finding {
             reason: Reason::NodeFault,
             about: node.name.to_string(),
-            what: format!("{}: {}", health::subject(fault), fault.cause),
+            what: format!("{}: {}", reports::subject(fault), fault.cause),
             remedy: fault.remedy.clone(),
         })
         .collect()
 }
 
 /// An unreachable node API is only a note, because this workstation may have no route to the nodes.
-pub fn add(status: &mut ClusterStatus, reports: &[health::Health<'_>]) {
+pub fn add(status: &mut ClusterStatus, reports: &[reports::Health<'_>]) {
     status.findings.extend(findings(reports));
     if !status.findings.is_empty() {
         (status.state, status.well) = (Health::Unhealthy, false);

@@ -5,7 +5,7 @@
 use super::{Finding, Reason};
 use crate::client::ledger;
 use crate::client::node_api::Fleet;
-use crate::client::node_api::health::Health;
+use crate::client::node_api::reports::Health;
 use crate::client::node_api::results::successes;
 use model::ledger::key_record::KeyRecord;
 use model::ledger::summary::Summary;

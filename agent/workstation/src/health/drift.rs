@@ -5,7 +5,7 @@
 use super::ClusterStatus;
 use crate::client::diff::Comparer;
 use crate::client::node_api::results::successes;
-use crate::client::node_api::{Fleet, health};
+use crate::client::node_api::{Fleet, reports};
 use crate::project::cluster_file::Node;
 use crate::project::seeds::role_file_without_secrets;
 use host::api::objects;
@@ -18,7 +18,7 @@ pub fn add(
     fleet: &Fleet,
     ca: &Certificate,
     live: &[objects::Node],
-    reports: &[health::Health<'_>],
+    reports: &[reports::Health<'_>],
 ) {
     let role_file = |node: &Node| role_file_without_secrets(&fleet.cluster, ca, node);
     let diff = Comparer::new(fleet, &role_file, live)

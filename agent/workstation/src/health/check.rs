@@ -4,7 +4,7 @@ use super::evaluate::evaluate;
 use super::{ClusterStatus, collect, consistency, drift, ledgers, node_reports};
 use crate::client::migration::Migration;
 use crate::client::node_api::results::successes;
-use crate::client::node_api::{Fleet, health};
+use crate::client::node_api::{Fleet, reports};
 use crate::client::{connector, kubernetes};
 use crate::project::cluster_file::Cluster;
 use host::api::kubeconfig::Kubeconfig;
@@ -15,10 +15,10 @@ pub fn check<'f>(
     config: &Kubeconfig,
     cluster: Option<&Cluster>,
     fleet: Option<&'f Fleet>,
-) -> (Result<ClusterStatus, KubeError>, Vec<health::Health<'f>>) {
+) -> (Result<ClusterStatus, KubeError>, Vec<reports::Health<'f>>) {
     let (observed, reports) = std::thread::scope(|scope| {
         let reports =
-            scope.spawn(|| fleet.map(|fleet| health::collect(fleet, &fleet.all())).unwrap_or_default());
+            scope.spawn(|| fleet.map(|fleet| reports::collect(fleet, &fleet.all())).unwrap_or_default());
         (collect::observe(config, cluster), reports.join().expect("querying the nodes does not panic"))
     });
     let status = observed.map(|observed| {

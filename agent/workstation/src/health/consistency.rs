@@ -9,7 +9,7 @@ use super::{Finding, Reason};
 use crate::client::ledger;
 use crate::client::migration::{ROLE_REMEDY, other_role};
 use crate::client::node_api::Fleet;
-use crate::client::node_api::health::Health;
+use crate::client::node_api::reports::Health;
 use crate::client::node_api::results::successes;
 use crate::project::cluster_file::Cluster;
 use host::api::objects::{Node, Time};
