@@ -5,6 +5,7 @@
 //! - [`render`]: from a node spec to the text of a file, one file a format.
 //! - [`status`]: what the agent records and prints; [`pki`]: certificates and keys; [`upgrade`]: who changes next.
 //! - [`config`]: the differences between the cluster file and a running node.
+//! - [`health`]: the facts that a node reports about itself, and its faults.
 //! - [`user_data`]: the parts of cloud-init's user-data.
 //! - [`paths`], [`ports`]: where everything lies and listens on a node.
 
@@ -17,6 +18,7 @@ pub mod digest;
 pub mod error;
 pub mod file_spec;
 pub mod formation;
+pub mod health;
 pub mod identity;
 pub mod image;
 pub mod ledger;

@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 use serde::{Deserialize, Serialize};
 
 use super::Id;
+use crate::health::Facts;
 use crate::status::State;
 
 /// The health of one node, as the node itself sees it.
@@ -40,6 +41,9 @@ pub struct NodeStatus {
     /// Conditions that do not make the node unhealthy, such as a repaired file system.
     #[serde(default)]
     pub warnings: Vec<Fault>,
+    /// What the faults are derived from; `None` if the agent is too old to report it.
+    #[serde(default)]
+    pub facts: Option<Facts>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,13 +58,13 @@ pub struct Step {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
     pub kind: FaultKind,
-    /// The step, unit or container.
+    /// The step, unit, container, mount point or server. With the kind, it identifies the fault over time.
     pub name: String,
     pub cause: String,
     pub remedy: String,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FaultKind {
     Step,
@@ -68,8 +72,21 @@ pub enum FaultKind {
     Container,
     Etcd,
     Clock,
+    /// /var is full, or a file system is damaged.
     Disk,
     Revocations,
+    /// A data disk has no free bytes or inodes.
+    DiskFull,
+    /// A data disk is not mounted, or a file system is read-only or does not respond.
+    DiskUnavailable,
+    /// A unit or a static pod keeps exiting.
+    RestartLoop,
+    /// The container runtime does not respond.
+    Runtime,
+    DnsServer,
+    TimeServer,
+    /// The last attempt to take or copy a snapshot has failed.
+    Backup,
     /// A check could not run, or a newer node reports another kind of fault.
     #[serde(other)]
     Unknown,

@@ -16,6 +16,7 @@ use host::api::paths::{KUBE_SYSTEM, READYZ};
 use host::error::StepError;
 use host::kube::Server;
 use host::{Host, may_exist};
+use model::health::Facts;
 use model::node_api::views::{Fault, FaultKind, NodeStatus, Service, Step};
 use model::paths::{ETCD_MEMBER, FENCED, RESTORING, unit};
 use model::ports::API_SERVER;
@@ -61,6 +62,11 @@ pub fn check(host: &dyn Host, spec: &Result<NodeSpec, StepError>) -> NodeStatus 
         check.etcd(spec);
         check.control_plane(spec);
     }
+    let running = spec.as_ref().ok().and_then(NodeSpec::kubernetes).and_then(|_| containers::list(host).ok());
+    let running =
+        running.map(|list| list.into_iter().filter(|it| it.state == "running").map(|it| it.id).collect());
+    let in_container = may_exist(host, crate::system::facts::IN_CONTAINER);
+    check.status.facts = Some(Facts { in_container, running_containers: running, ..Facts::default() });
     warnings::add(&mut check.status, host, spec.as_ref().ok());
     let mask = mask_of(spec);
     check.status.faults.iter_mut().for_each(|fault| fault.cause = short(mask.hide(&fault.cause)));
