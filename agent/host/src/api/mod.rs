@@ -29,4 +29,5 @@ pub mod setup_record;
 pub mod tokens;
 pub mod upgrade;
 pub mod volumes;
+pub mod workload_rollout;
 pub mod write;

@@ -69,7 +69,14 @@ pub struct TemplateSpec {
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Status {
+    pub observed_generation: u64,
     pub desired_number_scheduled: usize,
+    /// The number of pods of any template, without those that are terminating.
+    #[serde(alias = "currentNumberScheduled")]
+    pub replicas: usize,
+    /// The number of pods that have the current template.
+    #[serde(alias = "updatedNumberScheduled")]
+    pub updated_replicas: usize,
     /// The number of pods that have been ready for `minReadySeconds`.
     #[serde(alias = "numberAvailable")]
     pub available_replicas: usize,
