@@ -115,13 +115,8 @@ impl Link {
 
     /// Opens the interface that has this address.
     pub fn at(address: Ipv4Addr) -> io::Result<Self> {
-        let found = nix::ifaddrs::getifaddrs()?
-            .find(|it| it.address.and_then(|it| Some(it.as_sockaddr_in()?.ip())) == Some(address));
-        Self::open(
-            &found
-                .ok_or_else(|| io::Error::other(format!("no interface has the address {address}")))?
-                .interface_name,
-        )
+        let missing = || io::Error::other(format!("no interface has the address {address}"));
+        Self::open(&interface_with(address)?.ok_or_else(missing)?)
     }
 
     /// Sends one probe for each address, and listens for `duration`.
@@ -205,6 +200,13 @@ fn mac_of(interface: &str) -> io::Result<[u8; 6]> {
         .filter(|entry| entry.interface_name == interface)
         .find_map(|entry| entry.address?.as_link_addr()?.addr())
         .ok_or_else(|| io::Error::other(format!("{interface} has no MAC address")))
+}
+
+/// Returns the name of the network interface that has this address.
+pub fn interface_with(address: Ipv4Addr) -> io::Result<Option<String>> {
+    let found = nix::ifaddrs::getifaddrs()?
+        .find(|it| it.address.and_then(|it| Some(it.as_sockaddr_in()?.ip())) == Some(address));
+    Ok(found.map(|it| it.interface_name))
 }
 
 fn bind(socket: &OwnedFd, index: u32) -> io::Result<()> {

@@ -345,3 +345,16 @@ fn a_proxy_on_control_planes_outlives_their_own_api_server() {
         }
     });
 }
+
+#[test]
+fn only_control_plane_node_reports_that_it_owns_the_vip() {
+    crate::tries::twice_at_most(crate::world::possible, || {
+        let mut world = World::new(STACKED.split("cp2 = ").next().unwrap());
+        let spec = world.plug_node("cp1");
+        let owns_vip = |world: &World| world.inside("cp1", || node::system::vip_state::owns_vip(&spec));
+        assert!(!owns_vip(&world));
+        world.start(&spec);
+        world.wait_for("keepalived adds the VIP", || world.holders() == ["cp1"]);
+        assert!(owns_vip(&world));
+    });
+}

@@ -35,7 +35,7 @@ impl Acknowledgement {
         let has_haproxy = spec.proxy().is_some() && spec.endpoint.proxy == ProxyKind::Haproxy;
         Self {
             has_shifted: !has_haproxy || haproxy::has_shifted_from(leaving).unwrap_or(false),
-            has_vip: vip_state::has_vip(),
+            has_vip: vip_state::owns_vip(spec),
             pause_at: readable_text(host, ROLLOUT_PAUSE).and_then(|text| text.parse().ok()),
         }
     }

@@ -1,11 +1,12 @@
 //! Saves and loads the state of the VIP watcher. The watcher is the process that checks this node's health and adjusts
-//! the node's VRRP priority. Other processes read the saved state to find out whether this node owns the VIP.
+//! the node's VRRP priority. Also finds out whether this node owns the VIP.
 
 use std::path::Path;
 use std::{fs, io};
 
-use host::atomic;
+use host::{atomic, link};
 use model::paths::WATCHER_STATE;
+use model::role::NodeSpec;
 use model::status::VipMove;
 
 /// The VIP watcher's state. The watcher saves this state to a file, and reloads the file after a restart.
@@ -46,4 +47,11 @@ pub fn moves() -> Vec<VipMove> {
 /// Whether this node owns the VIP.
 pub fn has_vip() -> bool {
     moves().last().is_some_and(|last| last.holds)
+}
+
+/// Whether the VIP is on one of this node's interfaces. The watcher's state cannot tell, because keepalived reports
+/// nothing to the watcher on the only node that can own the VIP.
+pub fn owns_vip(spec: &NodeSpec) -> bool {
+    let vip = spec.vrrp().and(spec.endpoint.vip);
+    vip.is_some_and(|vip| link::interface_with(vip).is_ok_and(|it| it.is_some()))
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::kubelet;
 use crate::system::static_pods::stop_api_server;
 use crate::system::systemd::{self, Action};
-use crate::system::vip_state::has_vip;
+use crate::system::vip_state::owns_vip;
 use crate::system::{control_planes, files};
 use host::Host;
 use host::api::endpoint::is_own_address;
@@ -82,10 +82,10 @@ pub fn release_vip(host: &dyn Host, spec: &NodeSpec) {
         return;
     }
     let end = host.now() + VIP_FAILOVER_TIMEOUT;
-    while has_vip() && host.now() < end {
+    while owns_vip(spec) && host.now() < end {
         host.sleep(VIP_POLL_INTERVAL);
     }
-    if has_vip() {
+    if owns_vip(spec) {
         // No other node is healthy. Stopping keepalived forces one of them to take the VIP anyway.
         change_unit(host, Action::Stop, unit::KEEPALIVED);
     }
