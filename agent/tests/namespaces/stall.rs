@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::net::TcpStream;
 use std::thread::{scope, sleep};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::tries::alone;
 use crate::vip::{STACKED, Scene};
@@ -62,6 +62,11 @@ fn pause(world: &mut World, server: &str, stalls: bool) {
     world.signal(&format!("{server}-api"), if stalls { Signal::SIGSTOP } else { Signal::SIGCONT });
 }
 
+/// A paused VM does not even accept TCP connections.
+fn unplug(world: &mut World, server: &str, stalls: bool) {
+    world.cable(server, if stalls { "down" } else { "up" });
+}
+
 fn lose_etcd(world: &mut World, server: &str, stalls: bool) {
     world.tell(&format!("{server}-api"), if stalls { "stall" } else { "resume" });
 }
@@ -77,6 +82,23 @@ fn only_a_hung_server_loses_its_connections() {
     assert_eq!(count_closed(&watches), watches.len() / 3);
 }
 
+/// The other servers cannot read from etcd until its members have elected a new leader.
+fn dead_leader_loses_its_connections_when_the_election_ends() {
+    let mut scene = Scene::balanced(BALANCED);
+    scene.settled();
+    let world = &mut scene.world;
+    let watches = watches(world);
+    ["api2", "api3"].iter().for_each(|server| lose_etcd(world, server, true));
+    world.cable("api1", "down");
+    sleep(Duration::from_secs(6));
+    assert_eq!(count_closed(&watches), 0);
+    ["api2", "api3"].iter().for_each(|server| lose_etcd(world, server, false));
+    let elected = Instant::now();
+    world.wait_for("connections are closed", || count_closed(&watches) == watches.len() / 3);
+    // After a common stall, the watcher waits for 10 s.
+    assert!(elected.elapsed() < Duration::from_secs(9), "{:?}", elected.elapsed());
+}
+
 /// The cases run side by side, because they mostly sleep.
 #[test]
 fn connections_and_the_vip_stay_unless_another_server_is_healthier() {
@@ -85,6 +107,9 @@ fn connections_and_the_vip_stay_unless_another_server_is_healthier() {
             |proxy: &str| STACKED.replace("by = ", &format!("port = 8443\nproxy = \"{proxy}\"\nby = "));
         scope(|scope| {
             scope.spawn(only_a_hung_server_loses_its_connections);
+            scope.spawn(dead_leader_loses_its_connections_when_the_election_ends);
+            scope
+                .spawn(|| survives_a_common_stall(Scene::balanced(BALANCED), "HAProxy, unreachable", unplug));
             scope.spawn(|| survives_a_common_stall(Scene::balanced(BALANCED), "HAProxy, paused", pause));
             scope.spawn(|| {
                 survives_a_common_stall(Scene::stacked(&stacked("haproxy")), "HAProxy, no etcd", lose_etcd)

@@ -33,6 +33,8 @@ pub struct ServerState {
     mode: Mode,
     /// Whether the server passes its health checks.
     pub is_up: bool,
+    /// Whether the latest health check failed to open a TCP connection.
+    pub is_unreachable: bool,
     /// HAProxy's counter, which each failed check lowers.
     check_health: u32,
 }
@@ -103,14 +105,16 @@ fn send_commands(commands: &str) -> io::Result<String> {
 
 /// Parses the output of HAProxy's `show servers state` into the state of each backend server, keyed by name.
 ///
-/// Columns 4 to 7 are the server's name, address, operational state and administrative state. Column 13 is
-/// the counter of its checks.
+/// Columns 4 to 7 are the server's name, address, operational state and administrative state. Column 11 is
+/// the status of its latest check, and column 13 is the counter of its checks.
 fn current(state: &str) -> Backend {
     /// This bit of HAProxy's `srv_admin_state` is set if a runtime API command put the server into maintenance mode.
     const FORCED_MAINTENANCE: u32 = 1;
     /// This bit of HAProxy's `srv_admin_state` is set if a runtime API command put the server into drain mode.
     const FORCED_DRAIN: u32 = 8;
     const RUNNING: &str = "2";
+    /// `HCHK_STATUS_L4TOUT` and `HCHK_STATUS_L4CON` in HAProxy's check-t.h.
+    const TCP_FAILURES: [&str; 2] = ["7", "8"];
     let server = |line: &str| {
         let columns: Vec<&str> = line.split_whitespace().collect();
         let admin: u32 = columns.get(6)?.parse().ok()?;
@@ -122,6 +126,7 @@ fn current(state: &str) -> Backend {
                 () => Mode::Ready,
             },
             is_up: columns[5] == RUNNING,
+            is_unreachable: TCP_FAILURES.contains(columns.get(10)?),
             check_health: columns.get(12)?.parse().ok()?,
         };
         (columns.get(1) == Some(&BACKEND)).then(|| (columns[3].to_owned(), current))

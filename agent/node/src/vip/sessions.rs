@@ -3,6 +3,9 @@
 //! Clients of a hung server must reconnect to reach the others. If all servers stall together, for example on a shared
 //! datastore, closing their connections would only make every client list its objects again afterwards. HAProxy's own
 //! `on-marked-down shutdown-sessions` cannot tell these cases apart.
+//!
+//! If the etcd leader's node dies, the other servers fail their checks too until the election ends. They still accept
+//! TCP connections, however, so they count as healthier than the unreachable server as soon as they have recovered.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -20,46 +23,59 @@ const STABLE_AFTER: Duration = Duration::from_secs(10);
 #[derive(Default)]
 struct History {
     last_failure: BTreeMap<String, Instant>,
+    last_unreachable: BTreeMap<String, Instant>,
     /// The servers whose connections have been closed since they went down.
     closed: BTreeSet<String>,
 }
 
+/// A down server that may have connections, and a server that is healthier.
+#[derive(PartialEq)]
+struct Failover {
+    down: String,
+    healthier: String,
+    address: Ipv4Addr,
+}
+
 impl History {
-    /// Records the backend's state. Returns the down servers that may have connections, and the stable servers.
-    fn observe(&mut self, backend: &Backend, now: Instant) -> (Vec<String>, Vec<(String, Ipv4Addr)>) {
-        let (mut down, mut stable) = (Vec::new(), Vec::new());
+    /// Records the backend's state, and returns the down servers for which a healthier server exists.
+    fn observe(&mut self, backend: &Backend, now: Instant) -> Vec<Failover> {
         for (name, server) in backend {
             if server.is_up {
                 self.closed.remove(name);
-            } else if !self.closed.contains(name) {
-                down.push(name.clone());
             }
             if !server.passes_checks() {
                 self.last_failure.insert(name.clone(), now);
-            } else if self.last_failure.get(name).is_none_or(|at| now - *at >= STABLE_AFTER) {
-                stable.extend(server.address.map(|address| (name.clone(), address)));
+            }
+            if server.is_unreachable {
+                self.last_unreachable.insert(name.clone(), now);
             }
         }
-        (down, stable)
+        let down = backend.iter().filter(|(name, server)| !server.is_up && !self.closed.contains(*name));
+        down.filter_map(|(down, server)| {
+            let failures = if server.is_unreachable { &self.last_unreachable } else { &self.last_failure };
+            let (healthier, other) = backend.iter().find(|(name, other)| {
+                other.passes_checks() && failures.get(*name).is_none_or(|at| now - *at >= STABLE_AFTER)
+            })?;
+            Some(Failover { down: down.clone(), healthier: healthier.clone(), address: other.address? })
+        })
+        .collect()
     }
 
     fn poll(&mut self, ca: &str) -> io::Result<()> {
-        let (down, stable) = self.observe(&haproxy::backend()?, Instant::now());
-        let Some((healthier, address)) = stable.into_iter().next().filter(|_| !down.is_empty()) else {
-            return Ok(());
-        };
-        // HAProxy's last check may predate a stall, and /readyz caches etcd's state. This request reads from etcd.
-        if fetch_control_planes(&mut BTreeMap::new(), ca, address).is_err() {
-            self.last_failure.insert(healthier, Instant::now());
-            return Ok(());
-        }
-        let (down, stable) = self.observe(&haproxy::backend()?, Instant::now());
-        for name in down.into_iter().filter(|_| stable.iter().any(|(name, _)| *name == healthier)) {
-            log::info!(
-                "closing the connections to the API server {name}: it is down, and {healthier} is healthy"
-            );
-            haproxy::close_connections(&name)?;
-            self.closed.insert(name);
+        for failover in self.observe(&haproxy::backend()?, Instant::now()) {
+            let Failover { down, healthier, address } = &failover;
+            // HAProxy's last check may predate a stall, and /readyz caches etcd's state. This request reads from etcd.
+            if fetch_control_planes(&mut BTreeMap::new(), ca, *address).is_err() {
+                self.last_failure.insert(healthier.clone(), Instant::now());
+                break;
+            }
+            if self.observe(&haproxy::backend()?, Instant::now()).contains(&failover) {
+                log::info!(
+                    "closing the connections to the API server {down}: it is down, and {healthier} is healthy"
+                );
+                haproxy::close_connections(down)?;
+                self.closed.insert(failover.down);
+            }
         }
         Ok(())
     }
