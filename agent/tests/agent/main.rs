@@ -1,5 +1,6 @@
 //! The agent on hosts in memory: whole bring-ups, resets and renewals, with the power cut and errors at each effect.
 
+mod addon_rollout;
 mod apply;
 mod boot;
 mod certs;

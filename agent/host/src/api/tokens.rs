@@ -36,10 +36,14 @@ pub fn signed_by_other_keys(
     Ok(api.items(SERVICE_ACCOUNT_TOKENS)?.into_iter().filter(is_other).map(|it| it.metadata).collect())
 }
 
-/// Returns the fingerprint of the key that has signed a token, which is in base64. The key ID in a token's header is the
-/// same digest (`keyIDFromPublicKey` in pkg/serviceaccount/jwt.go).
+/// Like [`signer_of`], for a token in base64.
 pub fn signer(token: &str) -> Option<String> {
-    let token = String::from_utf8(STANDARD.decode(token).ok()?).ok()?;
+    signer_of(&String::from_utf8(STANDARD.decode(token).ok()?).ok()?)
+}
+
+/// Returns the fingerprint of the key that has signed a token. The key ID in a token's header is the same digest
+/// (`keyIDFromPublicKey` in pkg/serviceaccount/jwt.go).
+pub fn signer_of(token: &str) -> Option<String> {
     let header: Value =
         serde_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split_once('.')?.0).ok()?).ok()?;
     let digest = URL_SAFE_NO_PAD.decode(header["kid"].as_str()?).ok()?;

@@ -55,10 +55,12 @@ pub enum View {
     PreviousData,
     /// The size of each file of the uploaded update.
     Update,
+    /// The keys that have signed the tokens of the pods.
+    PodTokens,
 }
 
 impl View {
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Status,
         Self::Record,
         Self::Services,
@@ -77,6 +79,7 @@ impl View {
         Self::Operations,
         Self::PreviousData,
         Self::Update,
+        Self::PodTokens,
     ];
 
     pub fn name(self) -> &'static str {
@@ -99,6 +102,7 @@ impl View {
             Self::Operations => "operations",
             Self::PreviousData => "previous-data",
             Self::Update => "update",
+            Self::PodTokens => "pod-tokens",
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The responses of the node API that the workstation interprets. Clients ignore unknown fields.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
@@ -134,6 +134,9 @@ pub struct StoredSnapshot {
     #[serde(default)]
     pub damage: Option<String>,
 }
+
+/// The UIDs of a node's pods, by the fingerprint of the key that has signed their service account token.
+pub type PodTokens = BTreeMap<String, BTreeSet<String>>;
 
 /// The etcd data from before the last restore on one member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

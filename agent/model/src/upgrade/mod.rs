@@ -112,7 +112,8 @@ pub struct Plan {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health_timeout: Option<u64>,
     /// The DaemonSets (`NAMESPACE/NAME`) that were already unhealthy when the operator started or resumed the upgrade,
-    /// each with the names of the affected nodes. Their pods on those nodes do not block the upgrade.
+    /// each with the names of the affected nodes. Their pods on those nodes do not block the upgrade. The key of an
+    /// add-on's Deployment is `Deployment NAMESPACE/NAME`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unhealthy: BTreeMap<String, BTreeSet<String>>,
     /// Whether nodes accept unsigned assignments. This is necessary if an agent of release 0.2.0 may coordinate.

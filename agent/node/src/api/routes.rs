@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::gate::{Backend, Reply};
 use super::inspect::usage;
-use super::inspect::{config, containers, etcd, health, ledger, services, snapshots, system};
+use super::inspect::{config, containers, etcd, health, ledger, pod_tokens, services, snapshots, system};
 use super::operations::{cancel, store};
 use super::{comparison, load_spec, logs, mask_of, metrics, settings, uploads};
 use crate::backup::previous_data;
@@ -106,6 +106,7 @@ fn read(host: &dyn Host, view: View, settings: &Config) -> Result<Value, StepErr
         View::Ledger => json!(ledger::summary(host, &load_spec(host)?)?),
         View::Operations => json!(store::describe_running(host)?),
         View::PreviousData => json!(previous_data::describe(host)?),
+        View::PodTokens => json!(pod_tokens::list(host)?),
         View::Update => json!(uploads::list_update(host)?),
     })
 }

@@ -9,9 +9,8 @@ mod outputs;
 mod record;
 pub mod restart;
 pub mod start;
+pub mod tokens;
 pub mod workloads;
-
-use std::time::Duration;
 
 use serde_json::json;
 use time::OffsetDateTime;
@@ -37,9 +36,6 @@ use model::identity::{Part, fingerprint};
 use model::node_api::operation::Operation;
 use model::pki::{self, PkiError};
 use workloads::Stale;
-
-/// client-go reads a pod's token file once a minute.
-const TOKEN_RELOAD_TIME: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub struct Rotator<'a> {
@@ -195,11 +191,7 @@ impl Rotator<'_> {
             kube.patch_config_map(KUBE_SYSTEM, LAST_UPGRADE, &signed.patch()).map_err(refused)?;
         }
         if changes_token_key(secrets) {
-            self.console.print(format!(
-                "waiting {} s for the pods to read their new tokens",
-                TOKEN_RELOAD_TIME.as_secs()
-            ));
-            std::thread::sleep(TOKEN_RELOAD_TIME);
+            self.await_tokens(secrets)?;
         }
         Ok(())
     }

@@ -65,7 +65,7 @@ impl Rotator<'_> {
         self.skip.iter().any(|it| it == name)
     }
 
-    fn included(&self) -> Vec<&Node> {
+    pub(super) fn included(&self) -> Vec<&Node> {
         self.cluster.nodes.iter().filter(|node| !self.is_skipped(node.name.as_str())).collect()
     }
 

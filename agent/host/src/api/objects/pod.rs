@@ -269,6 +269,14 @@ impl Pod {
         Some(format!("{}/{}", self.namespace(), self.daemon_set()?))
     }
 
+    /// Names the pod's DaemonSet or Deployment in [`model::upgrade::Plan::unhealthy`].
+    pub fn unhealthy_key(&self) -> Option<String> {
+        match self.workload() {
+            ("Deployment", name) => Some(format!("Deployment {}/{name}", self.namespace())),
+            _ => self.daemon_set_full_name(),
+        }
+    }
+
     /// Returns the kind and the name of the workload that manages the pod, or `Pod` and the pod's name.
     pub fn workload(&self) -> (&str, &str) {
         let Some(owner) = self.metadata.owner_references.iter().find(|owner| owner.controller) else {

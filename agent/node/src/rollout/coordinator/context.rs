@@ -24,6 +24,8 @@ pub struct Progress {
     pub(super) nodes: usize,
     /// The number of polls that follow each other quickly, because an action has completed and the next may soon be due.
     pub(super) quick_polls: u8,
+    /// The highest number of updated add-on pods that a poll has seen.
+    pub(super) updated_addon_pods: Option<usize>,
 }
 
 /// The reason why this node stops acting as the upgrade coordinator.

@@ -3,6 +3,7 @@
 //! The coordinator is the control plane node that holds the coordinator Lease. The upgrade's state is stored in the
 //! cluster, so another control plane node can take over at any point.
 
+mod addon_rollout;
 mod addons;
 pub mod cluster_view;
 mod configuration;
@@ -23,6 +24,7 @@ use crate::system::cluster_dns::rebalance;
 use crate::system::config::{current_role, spec_of};
 use crate::system::image::running;
 use crate::system::ledger::rollouts;
+use addon_rollout::Outcome;
 use cluster_view::{ClusterView, retryable};
 use health_gate::HealthGate;
 use host::api::admin_client::AdminClient;
@@ -207,7 +209,7 @@ impl Coordinator<'_> {
         };
         let mut waits = Vec::new();
         let actions = match decision {
-            Next::Done => return self.finish(view, status),
+            Next::Done => return self.finish(view, status, progress),
             Next::Stopped(why) => {
                 let Some(actions) = before_stop(upgrade_spec, members, now) else {
                     return status.end(Phase::Stopped, &why);
@@ -343,12 +345,24 @@ impl Coordinator<'_> {
         status.end(Phase::Done, &message)
     }
 
-    fn finish(&self, view: &ClusterView<'_>, status: &StatusWriter<'_>) -> Result<Option<End>, StepError> {
+    fn finish(
+        &self,
+        view: &ClusterView<'_>,
+        status: &StatusWriter<'_>,
+        progress: &mut Progress,
+    ) -> Result<Option<End>, StepError> {
         let upgrade_spec = &view.upgrade_state.upgrade_spec;
         let mut notes = Vec::new();
         if upgrade_spec.desired_state != DesiredState::Abort {
             match upgrade_spec.plan.work {
-                Work::Upgrade => self.update_addons(view)?,
+                Work::Upgrade => {
+                    self.update_addons(view)?;
+                    match self.await_addons(view, status, progress)? {
+                        Outcome::Finish(remarks) => notes = remarks,
+                        Outcome::Wait => return Ok(None),
+                        Outcome::Stop(why) => return status.end(Phase::Stopped, &why),
+                    }
+                }
                 Work::Apply => {
                     if let Err(error) = self.update_cluster_objects(view, status) {
                         return self.retry_or_stop(view, status, &error);

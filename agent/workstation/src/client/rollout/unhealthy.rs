@@ -1,4 +1,4 @@
-//! Finds the DaemonSet pods that are already unhealthy before an upgrade, so that they do not block the upgrade.
+//! Finds the pods of DaemonSets and add-ons that are already unhealthy before an upgrade, so that they do not block the upgrade.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,6 +9,8 @@ use model::upgrade::ALL_NODES;
 /// The maximum number of nodes that the plan lists for one DaemonSet. Every node polls the plan, so it must stay small.
 const MAX_NODES: usize = 100;
 
+const ADDON_NAMESPACES: [&str; 3] = ["kube-system", "local-path-storage", "metallb-system"];
+
 /// The names of the nodes on which each DaemonSet is unhealthy; see [`model::upgrade::Plan::unhealthy`].
 pub type Unhealthy = BTreeMap<String, BTreeSet<String>>;
 
@@ -17,6 +19,12 @@ pub fn find(pods: &[Pod]) -> Unhealthy {
     for pod in pods.iter().filter(|pod| !pod.is_ready() && pod.metadata.deletion_timestamp.is_none()) {
         if let Some((daemon_set, node)) = pod.daemon_set_full_name().zip(pod.node()) {
             found.entry(daemon_set).or_default().insert(node.to_owned());
+        } else if pod.workload().0 == "Deployment"
+            && !pod.is_over()
+            && ADDON_NAMESPACES.contains(&pod.namespace())
+        {
+            // The pods of a Deployment move during the drains.
+            found.extend(pod.unhealthy_key().map(|key| (key, [ALL_NODES.to_owned()].into())));
         }
     }
     for nodes in found.values_mut().filter(|nodes| nodes.len() > MAX_NODES) {
@@ -25,9 +33,12 @@ pub fn find(pods: &[Pod]) -> Unhealthy {
     found
 }
 
-/// Returns a warning for each unhealthy DaemonSet.
+/// Returns a warning for each unhealthy workload.
 pub fn describe(unhealthy: &Unhealthy) -> impl Iterator<Item = String> {
     unhealthy.iter().map(|(daemon_set, nodes)| {
+        if daemon_set.starts_with("Deployment ") {
+            return format!("{daemon_set} is already unhealthy: the health checks will ignore it");
+        }
         let nodes = if nodes.contains(ALL_NODES) {
             format!("more than {MAX_NODES} nodes")
         } else {
