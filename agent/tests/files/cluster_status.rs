@@ -1,15 +1,72 @@
 //! `kindling status`, on what the API of a real cluster answered: a control plane and two workers, and its Nodes again
 //! after one machine was powered off (`data/survey/record`).
 
-use host::api::objects::{Lease, List, Node, Pod, Time, Version};
+use std::ops::{Deref, DerefMut};
+
+use host::api::objects::{Controller, Lease, List, Node, Pod, Time, Version};
+use model::node_api::views::NodeStatus;
 use model::role::{S3, Snapshots};
+use model::status::State;
+use model::text::input::Source;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use time::{Duration, OffsetDateTime};
 use workstation::health::{
-    ApiServerProbe, Certificate, ClusterStatus, Expected, Observations, Probe, Refusal, Token, VipProbe,
-    evaluate,
+    self, Api, ApiServerProbe, Certificate, ClusterStatus, Observation, Probe, Refusal, Token,
 };
+use workstation::project::cluster_file::Cluster;
+
+/// A cluster file and an observation. It dereferences to the API's part.
+struct Case {
+    cluster: Cluster,
+    observed: Observation,
+    now: OffsetDateTime,
+}
+
+impl Deref for Case {
+    type Target = Api;
+
+    fn deref(&self) -> &Api {
+        self.observed.api().expect("the API has responded")
+    }
+}
+
+impl DerefMut for Case {
+    fn deref_mut(&mut self) -> &mut Api {
+        self.observed.api.as_mut().and_then(|it| it.as_mut().ok()).expect("the API has responded")
+    }
+}
+
+fn evaluate(case: &Case) -> ClusterStatus {
+    health::evaluate(Some(&case.cluster), &case.observed)
+}
+
+/// Returns a cluster file with the recorded nodes, followed by `more`, each as a name and a role.
+fn cluster(more: &[(&str, &str)]) -> Cluster {
+    let nodes = [("cp1", "control-plane"), ("w1", "worker"), ("w2", "worker")];
+    let mut text = r#"version = 1
+name = "survey"
+kubernetes = "v1.37.2"
+endpoint = { host = "10.0.0.10", vip = "10.0.0.10", by = "stacked", proxy = "haproxy" }
+network = { gateway = "10.0.0.2", dns = ["10.0.0.2"] }
+[nodes]
+"#
+    .to_owned();
+    for (n, (name, role)) in nodes.iter().chain(more).enumerate() {
+        text += &format!("{name} = {{ role = \"{role}\", address = \"10.0.0.{}/24\" }}\n", 11 + n);
+    }
+    Cluster::parse(Source::new("cluster.toml", text)).unwrap_or_else(|report| panic!("{report}")).0
+}
+
+fn workload(namespace: &str, name: &str, spec: Value, status: Value) -> Controller {
+    of(
+        json!({ "metadata": { "namespace": namespace, "name": name, "uid": name }, "spec": spec, "status": status }),
+    )
+}
+
+fn healthy_report() -> NodeStatus {
+    NodeStatus { agent: Some(State::Done), joined: true, ..NodeStatus::default() }
+}
 
 fn of<T: DeserializeOwned>(value: Value) -> T {
     serde_json::from_value(value).expect("an object as the API has it")
@@ -24,46 +81,42 @@ fn recorded<T: DeserializeOwned>(name: &str) -> T {
     serde_json::from_slice(&std::fs::read(path).expect(name)).expect(name)
 }
 
-fn answers() -> Observations {
+fn answers() -> Case {
     let now = OffsetDateTime::UNIX_EPOCH + Duration::days(20_000);
     let certificate = Certificate { ends: now + Duration::days(364), serial: "1".into() };
     let mut pods = recorded::<List<Pod>>("pods.json").items;
     let led_to = |pod: &mut Pod| json!({ "addresses": [pod.status.pod_ip], "conditions": { "ready": true } });
     let endpoints: Vec<Value> = dns_pods(&mut pods).map(led_to).collect();
-    Observations {
-        now,
+    let api = Api {
         server: "10.0.0.10:6443".into(),
-        endpoint_error: None,
-        moved_vip: None,
+        host: "10.0.0.10".into(),
         version: recorded::<Version>("version.json").git_version,
         nodes: nodes("nodes.json"),
         dns_slices: of(json!([{ "endpoints": endpoints }])),
         pods,
         kubeadm: Some(recorded("kubeadm-config.json")),
-        coredns: Some(of(json!({ "spec": { "replicas": 2 } }))),
+        deployments: vec![workload(
+            "kube-system",
+            "coredns",
+            json!({ "replicas": 2 }),
+            json!({ "replicas": 2 }),
+        )],
         tokens: vec![Token { id: "abcdef".into(), ends: Some(now + Duration::hours(20)) }],
         server_time: Some(now),
         leases: ["cp1", "w1", "w2"].map(|name| lease(name, now - Duration::seconds(7))).to_vec(),
         kubelets: ["cp1", "w1"].map(|name| (name.into(), Some(now + Duration::days(200)))).to_vec(),
         reached: ["cp1", "w1"].map(|name| Probe { name: name.into(), error: None }).to_vec(),
-        network_policies: Default::default(),
-        snapshots: None,
-        is_adopted: false,
         database: Some(20 << 20),
-        readyz: Ok("[+]ping ok\n[+]etcd ok\nreadyz check passed\n".into()),
         ca: Some(now + Duration::days(3600)),
         admin: Some(now + Duration::days(300)),
-        forwarded: false,
         planes: vec![ApiServerProbe { node: "cp1".into(), certificate: Ok(certificate) }],
-        vip: Some(VipProbe {
-            address: "10.0.0.10".into(),
-            holder: Ok(("cp1".into(), "the VIP resolves to this node's MAC address")),
-        }),
-        expected: ["cp1", "w1", "w2"]
-            .map(|name| Expected { name: name.into(), control_plane: name == "cp1" })
-            .to_vec(),
-        external_etcd: Vec::new(),
-    }
+        ..Api::default()
+    };
+    let report =
+        |name: &str| (name.to_owned(), Ok(NodeStatus { owns_vip: name == "cp1", ..healthy_report() }));
+    let reports = ["cp1", "w1", "w2"].map(report).into();
+    let observed = Observation { api: Some(Ok(api)), reports, ..Observation::empty(now) };
+    Case { cluster: cluster(&[]), observed, now }
 }
 
 fn lease(node: &str, renewed: OffsetDateTime) -> Lease {
@@ -130,7 +183,7 @@ fn a_kubelet_that_does_not_renew_its_certificate_is_told() {
 
 #[test]
 fn a_cluster_without_a_fresh_snapshot_is_told() {
-    let taken = |answers: &mut Observations, hours: i64| {
+    let taken = |answers: &mut Case, hours: i64| {
         let taken = Time(answers.now - Duration::hours(hours)).to_string();
         node(answers, "cp1").metadata.annotations.insert("kindling/snapshot".into(), taken);
     };
@@ -147,7 +200,7 @@ fn a_cluster_without_a_fresh_snapshot_is_told() {
 #[test]
 fn old_control_plane_nodes_of_an_adopted_cluster_owe_no_snapshot() {
     let mut adopted = answers();
-    adopted.is_adopted = true;
+    adopted.cluster.adopted = true;
     let created = Time(adopted.now - Duration::days(2));
     let metadata = &mut node(&mut adopted, "cp1").metadata;
     metadata.creation_timestamp = Some(created);
@@ -165,7 +218,7 @@ fn a_bucket_that_gets_no_snapshots_is_told() {
     let settings = Snapshots { s3: Some(s3), ..Snapshots::default() };
     let with = |copied: Option<i64>| {
         after(|a| {
-            a.snapshots = Some(settings.clone());
+            a.cluster.snapshots = settings.clone();
             let now = a.now;
             let time = |hours| Time(now - Duration::hours(hours)).to_string();
             let annotations = &mut node(a, "cp1").metadata.annotations;
@@ -219,7 +272,7 @@ fn a_machine_that_is_off_is_named_once_and_its_pods_are_not() {
 }
 
 /// One change to what was recorded, and what is found then.
-fn after(change: impl FnOnce(&mut Observations)) -> Vec<String> {
+fn after(change: impl FnOnce(&mut Case)) -> Vec<String> {
     let mut answers = answers();
     change(&mut answers);
     let survey = evaluate(&answers);
@@ -227,11 +280,11 @@ fn after(change: impl FnOnce(&mut Observations)) -> Vec<String> {
     found(&survey)
 }
 
-fn node<'a>(answers: &'a mut Observations, name: &str) -> &'a mut Node {
+fn node<'a>(answers: &'a mut Case, name: &str) -> &'a mut Node {
     answers.nodes.iter_mut().find(|node| node.name() == name).expect("the node is there")
 }
 
-fn pod<'a>(answers: &'a mut Observations, name: &str) -> &'a mut Pod {
+fn pod<'a>(answers: &'a mut Case, name: &str) -> &'a mut Pod {
     answers.pods.iter_mut().find(|pod| pod.name().starts_with(name)).expect(name)
 }
 
@@ -268,7 +321,7 @@ fn each_fault_is_told() {
     );
     assert!(kubelet("v1.34.0").is_empty());
 
-    let missing = after(|a| a.expected.push(Expected { name: "w3".into(), control_plane: false }));
+    let missing = after(|a| a.cluster = cluster(&[("w3", "worker")]));
     assert_eq!(missing, ["w3: listed in the cluster file, but not registered as a Node"]);
 
     let cordoned = after(|a| node(a, "w1").spec.unschedulable = true);
@@ -302,7 +355,7 @@ fn each_fault_is_told() {
     });
     assert!(pending.len() == 1 && pending[0].ends_with(": 0/3 nodes are available"), "{pending:?}");
 
-    let readyz = after(|a| a.readyz = Ok("[+]ping ok\n[-]etcd failed: reason withheld\n".into()));
+    let readyz = after(|a| a.readyz_error = Some("etcd failed: reason withheld".into()));
     assert_eq!(readyz, ["API: not ready: etcd failed: reason withheld"]);
 
     let noted = after(|a| {
@@ -338,13 +391,13 @@ fn cluster_dns_that_is_not_available_is_told_once_and_a_part_of_it_by_its_pod() 
     );
 
     let gone = after(|a| {
-        a.coredns = None;
+        a.deployments.clear();
         a.pods.retain(|pod| !pod.metadata.is_labelled("k8s-app", "kube-dns"));
     });
     assert_eq!(gone, ["cluster DNS: not available: the coredns Deployment does not exist in kube-system"]);
 
     let mut answers = answers();
-    answers.coredns = None;
+    answers.deployments.clear();
     dns_pods(&mut answers.pods).for_each(|pod| pod.metadata.labels.clear());
     let config = answers.kubeadm.as_mut().expect("it was recorded");
     let text = "dns:\n  disabled: true\nkubernetesVersion: v1.37.2\n";
@@ -369,7 +422,7 @@ fn cluster_dns_on_one_machine_alone_is_noted_where_another_one_could_have_a_part
 
 #[test]
 fn nodes_of_one_image_version_have_one_root_and_versions_may_differ() {
-    let say = |a: &mut Observations, name: &str, version: &str, root: &str| {
+    let say = |a: &mut Case, name: &str, version: &str, root: &str| {
         let metadata = &mut node(a, name).metadata;
         metadata.labels.insert("kindling/image".into(), version.into());
         metadata.annotations.insert("kindling/root-hash".into(), root.into());

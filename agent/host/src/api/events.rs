@@ -8,6 +8,31 @@ use super::paths::NODE_EVENTS;
 use super::write::{Writer, send};
 use crate::kube::{KubeError, Method};
 
+/// An Event of the core API group.
+#[derive(Debug, Clone, Default, PartialEq, serde::Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Event {
+    pub involved_object: Involved,
+    pub reason: String,
+    pub message: String,
+    /// When the event last occurred. The kubelet sets this field.
+    pub last_timestamp: Option<super::objects::Time>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, serde::Deserialize)]
+#[serde(default)]
+pub struct Involved {
+    pub namespace: String,
+    pub name: String,
+    pub uid: String,
+}
+
+/// The kubelet's reasons (kubernetes/pkg/kubelet/events/event.go).
+impl Event {
+    pub const FAILED_MOUNT: &str = "FailedMount";
+    pub const FAILED_SANDBOX: &str = "FailedCreatePodSandBox";
+}
+
 /// The API server's limit on an Event's message is 1 KiB.
 const MAX_MESSAGE_CHARS: usize = 900;
 

@@ -29,6 +29,8 @@ pub const DNS_ENDPOINT_SLICES: &str = "/apis/discovery.k8s.io/v1/namespaces/kube
 pub const DAEMON_SETS: &str = "/apis/apps/v1/daemonsets";
 pub const NETWORK_POLICIES: &str = "/apis/networking.k8s.io/v1/networkpolicies";
 pub const SIGNING_REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
+pub const SERVING_REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests?fieldSelector=spec.signerName%3Dkubernetes.io%2Fkubelet-serving";
+pub const PENDING_PODS: &str = "/api/v1/pods?fieldSelector=status.phase%3DPending";
 pub const BOOTSTRAP_TOKENS: &str =
     "/api/v1/namespaces/kube-system/secrets?fieldSelector=type%3Dbootstrap.kubernetes.io%2Ftoken";
 
@@ -157,6 +159,11 @@ pub fn labelled_pods_to_delete(label: &str, node: Option<&str>) -> String {
 /// The path of the pods on `node`, in all namespaces.
 pub fn pods_on(node: &str) -> String {
     format!("{}?{}", collection::<Pod>(None), on_node(node))
+}
+
+/// The path of the pods' events with this reason, in all namespaces.
+pub fn pod_events(reason: &str) -> String {
+    format!("/api/v1/events?fieldSelector=involvedObject.kind%3DPod,reason%3D{reason}")
 }
 
 /// The path that deletes the pods of `namespace` on `node` without a grace period.

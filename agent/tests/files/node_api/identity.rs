@@ -10,8 +10,6 @@ use super::{Site, kubernetes};
 use host::server::Response;
 use model::ledger::summary::Summary;
 use model::pki::KeyType;
-use workstation::client::node_api::reports;
-use workstation::health::ledgers;
 use workstation::project::secrets::Secrets;
 use workstation::project::seeds::{self, existing};
 use workstation::rotation::start::{Key, Request};
@@ -140,7 +138,8 @@ fn status_names_the_node_whose_keys_or_ledger_differ() {
         script.summaries = CONTROL_PLANES.map(|name| (name.into(), summary.clone())).into();
         edit(script.summaries.get_mut("master3").unwrap());
         drop(script);
-        let found = ledgers::findings(&fleet, &reports::collect(&fleet, &fleet.all()));
+        let found = super::findings(&fleet);
+        let found = Vec::from_iter(found.iter().filter(|it| it.about.starts_with("master")));
         Vec::from_iter(found.iter().map(|it| format!("{}: {}; {}", it.about, it.what, it.remedy))).join("\n")
     };
     assert_eq!(findings(&site.secrets, &|_| {}), "");

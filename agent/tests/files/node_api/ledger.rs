@@ -158,8 +158,10 @@ fn status_reports_a_newest_snapshot_that_would_not_restore() {
         script.lock().unwrap().snapshots =
             vec![json!({ "name": "monday", "taken": "", "revision": 1, "bytes": 1, "kubernetes": "",
             "pre_upgrade": false, "has_keys": false, "needs_keys": [needs], "damage": damage })];
-        let reports = workstation::client::node_api::reports::collect(&fleet, &fleet.all());
-        workstation::health::consistency::newest_snapshot(&fleet, &reports).map(|it| it.what)
+        super::findings(&fleet)
+            .into_iter()
+            .find(|it| it.reason == workstation::health::Reason::SnapshotNotRestorable)
+            .map(|it| it.what)
     };
     script.lock().unwrap().api_server.restorable = ["secretbox/kept".into()].into();
     assert_eq!(finding("secretbox/kept", None), None);

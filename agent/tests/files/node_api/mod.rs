@@ -240,3 +240,9 @@ impl Site {
         std::mem::take(&mut self.script.lock().unwrap().performed)
     }
 }
+
+/// Returns what `kindling status` finds through the node API alone.
+fn findings(fleet: &Fleet) -> Vec<workstation::health::Finding> {
+    let observed = workstation::health::Observer::new(None, None, Some(fleet)).observe();
+    workstation::health::evaluate(Some(&fleet.cluster), &observed).findings
+}

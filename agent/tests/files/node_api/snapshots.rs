@@ -97,8 +97,11 @@ fn damaged_replaced_data_is_listed_but_is_no_finding() {
     site.script.lock().unwrap().snapshots[1]["damage"] = "a torn page".into();
     site.expect("node snapshots master1", 0, "a torn page");
     let fleet = site.fleet("seeds/admin.pem");
-    let reports = workstation::client::node_api::reports::collect(&fleet, &fleet.all());
-    assert!(workstation::health::consistency::newest_snapshot(&fleet, &reports).is_none());
+    assert!(
+        super::findings(&fleet)
+            .iter()
+            .all(|it| it.reason != workstation::health::Reason::SnapshotNotRestorable)
+    );
 }
 
 #[test]

@@ -5,7 +5,7 @@ use super::flags::{Context, FleetAccess, SecretsFlags};
 use super::prompt::confirm;
 use crate::client::node_api::{Fleet, Runner, reports};
 use crate::console;
-use crate::health::{self, Finding, Reason};
+use crate::health::{self, Finding};
 use crate::project::cluster_file::Node;
 use crate::restore::keys::{self, Keys};
 use crate::restore::plan::{Plan, names};
@@ -184,15 +184,8 @@ impl Flags {
         let is_complete = plan.lost_members.is_empty() && plan.other_unreachable.is_empty();
         let timeout = if is_complete { SETTLE_TIMEOUT } else { Duration::ZERO };
         let findings = Kubeconfig::read(&path).ok().map(|config| {
-            let check = || match health::check(&config, Some(&fleet.cluster), Some(fleet)).0 {
-                Ok(status) => status.findings,
-                Err(error) => vec![Finding {
-                    reason: Reason::ApiUnavailable,
-                    about: "API".into(),
-                    what: error.to_string(),
-                    remedy: "run `kindling status`".into(),
-                }],
-            };
+            let observer = health::Observer::new(Some(config), None, Some(fleet));
+            let check = || health::evaluate(observer.cluster(), &observer.observe()).findings;
             health::settle(timeout, check, |it| runner.print(&format!("waiting: {}: {}", it.about, it.what)))
         });
         let result = match findings.as_deref() {

@@ -3,14 +3,10 @@
 use std::time::{Duration, Instant};
 
 use super::flags::{ClusterAccess, CredentialFlag};
-use super::output::print_results;
 use crate::client::connector;
-use crate::client::kubernetes;
 use crate::client::node_api::{Fleet, reports, results};
 use crate::console::Console;
-use crate::health::node_reports::findings;
-use crate::health::{self, Finding, Health, Reason};
-use host::kube::KubeError;
+use crate::health::{self, ClusterStatus, Finding, Observation, Observer, Reason};
 use model::error::{CliError, CliResult, Exit};
 use serde_json::json;
 
@@ -24,24 +20,12 @@ pub fn run(access: &ClusterAccess, credential: &CredentialFlag, json: bool) -> C
     let fleet = (!is_forwarded && credential.is_available(&access.file))
         .then(|| credential.connect(&access.file))
         .transpose()?;
-    let (status, reports) = health::check(&config, cluster.as_ref(), fleet.as_ref());
-    let mut status = status.map_err(|error| {
-        let has_reports = reports.iter().any(|(_, report)| report.is_ok());
-        let (what, remedy) = match kubernetes::check_not_expired(&config) {
-            Err(expired) => (format!("{error}; {}", expired.cause), expired.remedy),
-            Ok(()) => (error.to_string(), remedy(&error, has_reports).to_owned()),
-        };
-        if has_reports || json {
-            let failure = Finding {
-                reason: Reason::ApiUnavailable,
-                about: "API".into(),
-                what: what.clone(),
-                remedy: remedy.clone(),
-            };
-            print_without_api(&reports, failure, json);
-        }
-        CliError::new(Exit::Failed, what, remedy)
-    })?;
+    let observed = Observer::new(Some(config), cluster.as_ref(), fleet.as_ref()).with_drift().observe();
+    let mut status = health::evaluate(cluster.as_ref(), &observed);
+    if let Some(failure) = status.findings.iter().find(|it| it.reason == Reason::ApiUnavailable) {
+        print_without_api(fleet.as_ref(), &observed, &status, json);
+        return Err(CliError::new(Exit::Failed, &failure.what, &failure.remedy));
+    }
     if cluster.is_none() {
         status.notes.push(format!(
             "{} does not exist: skipped the checks for missing nodes, the VIP and external etcd",
@@ -52,28 +36,25 @@ pub fn run(access: &ClusterAccess, credential: &CredentialFlag, json: bool) -> C
     Ok(if status.well { Exit::Done } else { Exit::Failed })
 }
 
-fn remedy(error: &KubeError, has_node_reports: bool) -> &'static str {
-    match error {
-        KubeError::Status { status: 401 | 403, .. } => {
-            "the kubeconfig has been revoked, or belongs to another cluster: get a current one from `kindling kubeconfig` or `kindling operator add`"
-        }
-        KubeError::Untrusted { .. } => "pass this cluster's kubeconfig with --kubeconfig. After a key rotation, use the new one",
-        _ if has_node_reports => error.remedy().unwrap_or("the Kubernetes API is unavailable: fix the faults that the nodes report"),
-        _ => error.remedy().unwrap_or("check the node consoles: neither the endpoint nor any control plane node responds to this workstation"),
-    }
-}
-
-/// Prints the nodes' reports if the Kubernetes API has failed.
-fn print_without_api(reports: &[reports::Health<'_>], failure: Finding, json: bool) {
+/// Prints the nodes' reports and the findings if the Kubernetes API has failed.
+fn print_without_api(fleet: Option<&Fleet>, observed: &Observation, status: &ClusterStatus, json: bool) {
+    let nodes = fleet.iter().flat_map(|it| &it.cluster.nodes);
+    let reports = nodes.filter_map(|node| Some((node, observed.reports.get(node.name.as_str())?.clone())));
+    let reports = Vec::from_iter(reports);
     if json {
-        let (findings, reports) =
-            ([vec![failure], findings(reports)].concat(), Vec::from_iter(reports.iter().map(results::entry)));
+        let ClusterStatus { version, state, well, findings, notes, .. } = status;
+        let reports = Vec::from_iter(reports.iter().map(results::entry));
         println!(
             "{:#}",
-            json!({ "version": 1, "state": Health::Unhealthy, "well": false, "findings": findings, "node_reports": reports })
+            json!({ "version": version, "state": state, "well": well, "findings": findings, "notes": notes, "node_reports": reports })
         );
-    } else {
-        print_results(reports, false, || reports::describe(reports));
+    } else if observed.responses().next().is_some() {
+        println!("{}", reports::table_of(&reports));
+        status
+            .findings
+            .iter()
+            .filter(|it| it.reason != Reason::ApiUnavailable)
+            .for_each(|it| println!("{it}"));
     }
 }
 
@@ -104,9 +85,9 @@ pub fn watch(access: &ClusterAccess, fleet: &Fleet, timeout: Duration, json: boo
 /// wait is only a convenience: `--watch` needs no access to the Kubernetes API, and its result depends only on the nodes.
 fn wait_for_static_pods(access: &ClusterAccess, timeout: Duration, waiting: impl Fn(&Finding)) {
     let Ok((config, cluster)) = access.load() else { return };
+    let observer = Observer::new(Some(config), cluster.as_ref(), None);
     let unready = || {
-        let findings =
-            health::check(&config, cluster.as_ref(), None).0.into_iter().flat_map(|it| it.findings);
+        let findings = health::evaluate(cluster.as_ref(), &observer.observe()).findings.into_iter();
         findings.filter(|it| it.reason == Reason::ComponentUnhealthy).collect()
     };
     health::settle(timeout, unready, waiting);

@@ -57,8 +57,7 @@ mod tests {
 
     #[test]
     fn only_transient_findings_are_awaited_and_all_others_are_returned() {
-        let finding =
-            |reason| Finding { reason, about: "w1".into(), what: String::new(), remedy: String::new() };
+        let finding = |reason| Finding::of_node(reason, "w1", "", "");
         let [cordoned, dns] = [Reason::NodeCordoned, Reason::DnsUnavailable].map(finding);
         let mut results = vec![vec![cordoned.clone()], vec![cordoned.clone(), dns.clone()]];
         assert_eq!(settle(Duration::MAX, || results.pop().unwrap(), |it| assert_eq!(*it, dns)), [cordoned]);

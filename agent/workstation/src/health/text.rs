@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::{ClusterStatus, dns_words};
+use super::status::{ClusterStatus, dns_words};
 use model::text::hidden::shown;
 use model::text::table;
 
@@ -63,9 +63,7 @@ impl fmt::Display for ClusterStatus {
         }
         writeln!(f)?;
         for finding in &self.findings {
-            let [about, what, remedy] =
-                [&finding.about, &finding.what, &finding.remedy].map(|text| shown(text));
-            writeln!(f, "{about}: {what}\n  remedy: {remedy}")?;
+            writeln!(f, "{finding}")?;
         }
         match self.findings.len() {
             0 => write!(f, "the cluster is healthy"),

@@ -70,6 +70,8 @@ pub struct NodeInfo {
     pub machine_id: String,
     #[serde(rename = "systemUUID")]
     pub system_uuid: String,
+    #[serde(rename = "bootID")]
+    pub boot_id: String,
     pub kubelet_version: String,
     pub container_runtime_version: String,
 }

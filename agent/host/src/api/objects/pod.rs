@@ -165,6 +165,8 @@ pub enum Phase {
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ContainerStatus {
+    pub name: String,
+    pub restart_count: u32,
     pub ready: bool,
     pub state: ContainerState,
     pub last_state: ContainerState,
@@ -201,6 +203,8 @@ pub struct Terminated {
     pub exit_code: i64,
     #[serde(default)]
     pub message: Option<String>,
+    #[serde(default)]
+    pub started_at: Option<Time>,
     #[serde(default)]
     pub finished_at: Option<Time>,
 }

@@ -71,6 +71,8 @@ pub fn subject(fault: &Fault) -> String {
     match fault.kind {
         FaultKind::Step => format!("step {}", fault.name),
         FaultKind::Container => format!("container {}", fault.name),
+        FaultKind::DnsServer => format!("DNS server {}", fault.name),
+        FaultKind::TimeServer => format!("time server {}", fault.name),
         _ => fault.name.clone(),
     }
 }
@@ -98,8 +100,25 @@ pub fn summary(result: &Result<NodeStatus, NodeError>) -> String {
 
 /// Renders a table of the nodes, followed by each fault and warning with its remedy.
 pub fn describe(results: &[Health<'_>]) -> String {
-    let mut rows = vec![row(["NODE", "ROLE", "AGENT", "IMAGE", "UPTIME", "VIP", "STEP"])];
     let mut faults = String::new();
+    for (node, status) in successes(results) {
+        let name = &node.name;
+        let warnings = status.warnings.iter().map(|it| ("warning: ", it));
+        for (label, fault) in status.faults.iter().map(|it| ("", it)).chain(warnings) {
+            let _ = writeln!(
+                faults,
+                "{name}: {label}{}: {}\n  remedy: {}",
+                shown(&subject(fault)),
+                shown(&fault.cause),
+                shown(&fault.remedy)
+            );
+        }
+    }
+    table_of(results) + if faults.is_empty() { "" } else { "\n" } + &faults
+}
+
+pub fn table_of(results: &[Health<'_>]) -> String {
+    let mut rows = vec![row(["NODE", "ROLE", "AGENT", "IMAGE", "UPTIME", "VIP", "STEP"])];
     for (node, result) in results {
         let (name, role) = (node.name.as_str(), node.role.to_string());
         let Ok(status) = result else {
@@ -127,18 +146,8 @@ pub fn describe(results: &[Health<'_>]) -> String {
             vip,
             &step,
         ]));
-        let warnings = status.warnings.iter().map(|it| ("warning: ", it));
-        for (label, fault) in status.faults.iter().map(|it| ("", it)).chain(warnings) {
-            let _ = writeln!(
-                faults,
-                "{name}: {label}{}: {}\n  remedy: {}",
-                shown(&subject(fault)),
-                shown(&fault.cause),
-                shown(&fault.remedy)
-            );
-        }
     }
-    table(rows, usize::MAX) + if faults.is_empty() { "" } else { "\n" } + &faults
+    table(rows, usize::MAX)
 }
 
 /// Polls each node until `is_done` accepts its response. Calls `on_change` whenever a node's [`summary`] changes.

@@ -1,26 +1,22 @@
-//! Finds the VIP owner, which no API object records. On the same link, the neighbour table shows it. If the VIP points
+//! Finds the VIP owner, if no node has reported it. On the same link, the neighbour table shows it. If the VIP points
 //! directly to an API server, that server's certificate does.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use super::{ApiServerProbe, Certificate};
+use crate::health::{ApiServerProbe, Certificate};
 use model::ports::API_SERVER;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The hardware address of each neighbour, after a packet was sent to each. Call it on the cluster's network.
 pub fn neighbours(addresses: &[Ipv4Addr]) -> BTreeMap<Ipv4Addr, String> {
-    let address = |ip: &Ipv4Addr| SocketAddr::from((*ip, API_SERVER));
-    // The kernel sends an ARP request before any packet, so it does not matter whether the address responds.
-    if let Ok(socket) = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)) {
-        for ip in addresses {
-            let _ = socket.send_to(&[], address(ip));
-        }
-    }
-    if let Some(first) = addresses.first() {
-        let _ = crate::client::connector::connect(&address(first).into(), Duration::from_secs(1));
-    }
-    std::thread::sleep(Duration::from_millis(300));
+    // The kernel resolves an address before it connects, so it does not matter whether the connection succeeds.
+    super::concurrent::each(addresses, |ip| {
+        crate::client::connector::connect(&SocketAddr::from((*ip, API_SERVER)).into(), CONNECT_TIMEOUT)
+            .is_ok()
+    });
     parse(&std::fs::read_to_string("/proc/thread-self/net/arp").unwrap_or_default())
 }
 

@@ -1,13 +1,18 @@
 //! Checks the age of the newest etcd snapshot, which each control plane node records on its Node.
 
-use super::evaluate::Evaluator;
-use super::finding::Reason;
+use super::Evaluator;
 use crate::client::migration::is_migrated;
+use crate::health::Reason;
 use host::api::objects::{Node, Time};
+use host::snapshot_contents::is_listed_as;
+use model::node_api::call::REPLACED_SUFFIX;
 use model::role::shared::{COPIED_ANNOTATION, SNAPSHOT_ANNOTATION};
 
 impl Evaluator<'_> {
     pub(super) fn snapshots(&mut self) {
+        if self.observed.api().is_none() {
+            return;
+        }
         // External etcd members have no Node objects.
         if self.is_external() {
             self.notes.push(
@@ -15,9 +20,10 @@ impl Evaluator<'_> {
             );
             return;
         }
-        let has_agent = |node: &&Node| !self.observed.is_adopted || is_migrated(node);
-        let planes = || self.observed.nodes.iter().filter(|node| node.is_control_plane()).filter(has_agent);
-        if self.observed.is_adopted && planes().next().is_none() {
+        let is_adopted = self.is_adopted();
+        let has_agent = |node: &&Node| !is_adopted || is_migrated(node);
+        let planes = || self.api.nodes.iter().filter(|node| node.is_control_plane()).filter(has_agent);
+        if self.is_adopted() && planes().next().is_none() {
             let note = "Kindling takes no etcd snapshots until a control plane node has been replaced; keep your own backups running";
             return self.notes.push(note.into());
         }
@@ -29,7 +35,7 @@ impl Evaluator<'_> {
             taken.max()
         };
         let hours = |since: Time| (self.observed.now - since.0).whole_hours();
-        let settings = self.observed.snapshots.clone().unwrap_or_default();
+        let settings = self.cluster.map(|it| it.snapshots.clone()).unwrap_or_default();
         let late = 2 * i64::from(settings.every_hours) + 1;
         const REMEDY: &str = "take a snapshot with `kindling snapshot now`; to find the cause, run `kindling node logs NODE --unit kindling-snapshot` for a control plane node";
         let copied = newest(COPIED_ANNOTATION).map(|(taken, _)| hours(taken));
@@ -70,6 +76,29 @@ impl Evaluator<'_> {
                     );
                 }
             }
+        }
+    }
+
+    /// Each node checks its newest snapshot once an hour. Whether the cluster still has that snapshot's keys is decided here.
+    pub(super) fn newest_snapshot(&mut self) {
+        let lists =
+            self.observed.snapshots.iter().filter_map(|(node, list)| Some((node, list.as_ref().ok()?)));
+        // A name with a slash is a copy in `[snapshots] folder`.
+        let all = lists
+            .flat_map(|(node, list)| list.iter().map(move |it| (node, it)))
+            .filter(|(_, it)| !it.name.contains('/') && !it.name.ends_with(REPLACED_SUFFIX));
+        let Some((node, snapshot)) = all.max_by_key(|(_, it)| &it.taken) else { return };
+        let missing = || {
+            let needed = snapshot.needs_keys.as_ref().filter(|it| !it.is_empty() && !snapshot.has_keys)?;
+            let restorable = self.combined_ledger()?.api_server.restorable;
+            let is_missing = |key: &&String| !restorable.iter().any(|it| is_listed_as(it, key));
+            let missing = Vec::from_iter(needed.iter().filter(is_missing).cloned());
+            (!missing.is_empty()).then(|| format!("the API servers do not have {}", missing.join(", ")))
+        };
+        if let Some(why) = snapshot.damage.clone().or_else(missing) {
+            let what = format!("the newest snapshot, {node}:{}, cannot be restored: {why}", snapshot.name);
+            let remedy = format!("take a new snapshot with `kindling snapshot now --node {node}`");
+            self.find(Reason::SnapshotNotRestorable, "etcd", what, remedy);
         }
     }
 }

@@ -1,11 +1,12 @@
 //! Checks that the cluster accepts writes. A read-only API looks healthy for minutes: each Node stays Ready, because no
 //! controller can change its status.
 
+use std::collections::BTreeMap;
+
 use time::OffsetDateTime;
 
-use super::evaluate::Evaluator;
-use super::finding::Reason;
-use host::api::cluster_configuration::ClusterConfiguration;
+use super::Evaluator;
+use crate::health::{Part, Reason};
 
 /// Kubelets renew their Leases every ten seconds, and their Nodes count as lost after 40 (both are defaults).
 const MAX_LEASE_AGE_SECS: i64 = 60;
@@ -14,19 +15,11 @@ const MAX_CLOCK_SKEW_SECS: i64 = 60;
 /// etcd's default quota.
 const QUOTA: u64 = 2 << 30;
 
-/// The size of etcd's database in an API server's `/metrics`.
-pub(super) fn database_size(metrics: &str) -> Option<u64> {
-    let sizes = metrics.lines().filter(|line| line.starts_with("apiserver_storage_size_bytes{"));
-    let sizes = sizes.filter_map(|line| line.rsplit_once(' ')?.1.parse::<f64>().ok());
-    sizes.map(|size| size as u64).max()
-}
-
 impl Evaluator<'_> {
     pub(super) fn writes(&mut self) {
-        let now = self.observed.server_time.unwrap_or(self.observed.now);
+        let now = self.api_time();
         self.clock(now);
         self.leases(now);
-        self.database();
     }
 
     fn clock(&mut self, server: OffsetDateTime) {
@@ -43,15 +36,13 @@ impl Evaluator<'_> {
     }
 
     fn leases(&mut self, now: OffsetDateTime) {
-        let age = |name: &str| {
-            let lease = self.observed.leases.iter().find(|lease| lease.metadata.name == name)?;
-            Some((now - lease.spec.renew_time?.0).whole_seconds())
-        };
-        let ready = self.observed.nodes.iter().filter(|node| node.is_ready()).map(|node| node.name());
+        let leases = BTreeMap::from_iter(self.api.leases.iter().map(|it| (it.metadata.name.as_str(), it)));
+        let age = |name: &str| Some((now - leases.get(name)?.spec.renew_time?.0).whole_seconds());
+        let ready = self.api.nodes.iter().filter(|node| node.is_ready()).map(|node| node.name());
         let ages: Vec<(String, i64)> = ready.filter_map(|name| Some((name.to_owned(), age(name)?))).collect();
         // Each kubelet writes the renewal time from its own clock.
         for (name, age) in ages.iter().filter(|(_, age)| *age < -MAX_CLOCK_SKEW_SECS) {
-            self.find(
+            self.find_on(
                 Reason::ClockSkew,
                 name,
                 format!("the node's clock is {} s ahead of the API server's clock", -age),
@@ -71,7 +62,7 @@ impl Evaluator<'_> {
             return;
         }
         for (name, age) in late {
-            self.find(
+            self.find_on(
                 Reason::NodeLeaseStale,
                 name,
                 format!("the kubelet has not renewed its Lease for {age} s, but the Node is still marked Ready"),
@@ -80,13 +71,20 @@ impl Evaluator<'_> {
         }
     }
 
-    fn database(&mut self) {
-        let Some(size) = self.observed.database else {
-            self.notes.push("the etcd database size is unknown: the API server returned no metrics".into());
+    /// The members report the quota that they run with. kubeadm's ConfigMap has the last one that a rollout has set.
+    pub(super) fn database(&mut self) {
+        let configured = self.kubeadm.as_ref().and_then(|config| config.etcd_quota()).unwrap_or(QUOTA);
+        let reported = self.observed.responses().filter_map(|(_, it)| it.facts.as_ref()?.etcd.as_ref());
+        let fullest = reported
+            .map(|it| (it.bytes, it.quota_bytes.unwrap_or(configured)))
+            .min_by_key(|(size, quota)| quota.saturating_sub(*size));
+        let Some((size, quota)) = fullest.or(self.api.database.map(|size| (size, configured))) else {
+            if self.observed.api().is_some() && !self.api.gaps.contains_key(&Part::Database) {
+                self.notes
+                    .push("the etcd database size is unknown: the API server returned no metrics".into());
+            }
             return;
         };
-        let config = self.observed.kubeadm.as_ref().and_then(ClusterConfiguration::of);
-        let quota = config.and_then(|config| config.etcd_quota()).unwrap_or(QUOTA);
         let mib = |bytes: u64| format!("{} MiB", bytes >> 20);
         if size > quota / 5 * 4 {
             self.find(

@@ -2,26 +2,28 @@
 //!
 //! The workstation compares the copies itself, so the result does not depend on the nodes' connections to each other.
 
-use super::{Finding, Reason};
+use super::Evaluator;
 use crate::client::ledger;
-use crate::client::node_api::Fleet;
-use crate::client::node_api::reports::Health;
-use crate::client::node_api::results::successes;
+use crate::health::{Finding, Reason};
 use model::ledger::key_record::KeyRecord;
 use model::ledger::summary::Summary;
-use model::node_api::call::View;
-use model::role::types::RoleName;
 
-pub fn findings(fleet: &Fleet, reports: &[Health<'_>]) -> Vec<Finding> {
-    let joined =
-        successes(reports).filter(|(node, status)| node.role == RoleName::ControlPlane && status.joined);
-    let results =
-        fleet.each(&Vec::from_iter(joined.map(|(node, _)| node)), |node| fleet.get(node, View::Ledger));
-    let Some(all) = ledger::combine(&results) else { return Vec::new() };
-    let summaries = Vec::from_iter(successes(&results).map(|(node, it)| (node.name.as_str(), it)));
-    let port = fleet.cluster.node_api_port();
-    let ledgers = summaries.iter().filter_map(|(name, own)| outdated_ledger(name, own, &all, port));
-    differing_keys(&summaries, &all.identity).into_iter().chain(ledgers).collect()
+impl Evaluator<'_> {
+    pub(super) fn combined_ledger(&self) -> Option<Summary> {
+        let ledgers = self.observed.ledgers.iter();
+        let results = ledgers.filter_map(|(name, it)| Some((*self.listed.get(name.as_str())?, it.clone())));
+        ledger::combine(&Vec::from_iter(results))
+    }
+
+    pub(super) fn ledgers(&mut self) {
+        let Some((cluster, all)) = self.cluster.zip(self.combined_ledger()) else { return };
+        let summaries =
+            self.observed.ledgers.iter().filter_map(|(name, it)| Some((name.as_str(), it.as_ref().ok()?)));
+        let (summaries, port) = (Vec::from_iter(summaries), cluster.node_api_port());
+        self.findings.extend(differing_keys(&summaries, &all.identity));
+        self.findings
+            .extend(summaries.iter().filter_map(|(name, own)| outdated_ledger(name, own, &all, port)));
+    }
 }
 
 fn differing_keys(summaries: &[(&str, &Summary)], record: &KeyRecord) -> Vec<Finding> {
@@ -47,7 +49,7 @@ fn differing_keys(summaries: &[(&str, &Summary)], record: &KeyRecord) -> Vec<Fin
             ),
             None => format!("run `kindling node renew-certs {name}` with the current secrets file"),
         };
-        Finding { reason: Reason::KeysDiffer, about: (*name).into(), what: what.into(), remedy }
+        Finding::of_node(Reason::KeysDiffer, name, what, remedy)
     };
     differing.map(finding).collect()
 }
@@ -65,12 +67,9 @@ fn outdated_ledger(name: &str, own: &Summary, all: &Summary, port: u16) -> Optio
         (own.node_keys.is_some() && own.identity != all.identity, "a phase of a rotation"),
     ];
     let lacking = Vec::from_iter(parts.into_iter().filter(|(differs, _)| *differs).map(|(_, what)| what));
-    (!lacking.is_empty()).then(|| Finding {
-        reason: Reason::LedgersDiffer,
-        about: name.into(),
-        what: format!("the node's ledger lacks {}", lacking.join(", ")),
-        remedy: format!(
-            "the nodes exchange their ledgers once a minute. If this persists, allow TCP port {port} between the control plane nodes"
-        ),
-    })
+    let remedy = format!(
+        "the nodes exchange their ledgers once a minute. If this persists, allow TCP port {port} between the control plane nodes"
+    );
+    let what = format!("the node's ledger lacks {}", lacking.join(", "));
+    (!lacking.is_empty()).then(|| Finding::of_node(Reason::LedgersDiffer, name, what, remedy))
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::NodeRow;
-use super::evaluate::Evaluator;
-use super::finding::Reason;
-use host::api::cluster_configuration::ClusterConfiguration;
+use super::Evaluator;
+use super::control_plane::is_component;
+use crate::health::Reason;
+use crate::health::status::NodeRow;
 use model::role::components::Component;
 
 fn minor(version: &str) -> Option<i64> {
@@ -15,15 +15,15 @@ fn minor(version: &str) -> Option<i64> {
 impl Evaluator<'_> {
     /// Checks versions against <https://kubernetes.io/releases/version-skew-policy/>.
     pub(super) fn versions(&mut self) {
-        let server = &self.observed.version;
+        let server = &self.api.version;
         let Some(api) = minor(server) else { return };
         const OLDER: i64 = 3;
-        for node in &self.observed.nodes {
+        for node in &self.api.nodes {
             let kubelet = &node.status.node_info.kubelet_version;
             let Some(own) = minor(kubelet) else { continue };
             if own > api || own < api - OLDER {
                 let why = if own > api { "newer than" } else { "too old for" };
-                self.find(
+                self.find_on(
                     Reason::KubeletVersionSkew,
                     node.name(),
                     format!("version skew: kubelet {kubelet} is {why} the API server {server}"),
@@ -35,9 +35,8 @@ impl Evaluator<'_> {
                 );
             }
         }
-        let servers = self.observed.pods.iter();
-        let api_server = Component::ApiServer.name();
-        let servers = servers.filter(|pod| pod.metadata.is_labelled("component", api_server));
+        let servers = self.api.pods.iter();
+        let servers = servers.filter(|pod| is_component(pod, Component::ApiServer));
         let images = servers.filter_map(|pod| pod.spec.containers.first());
         let tags = images.filter_map(|container| Some(container.image.rsplit_once(':')?.1));
         let mut minors: Vec<i64> = tags.filter_map(minor).collect();
@@ -52,12 +51,11 @@ impl Evaluator<'_> {
                 "upgrade the control plane nodes that run the older version",
             );
         }
-        let config = self.observed.kubeadm.as_ref().and_then(ClusterConfiguration::of);
-        let noted = config.and_then(|config| minor(&config.kubernetes_version?));
+        let noted = self.kubeadm.as_ref().and_then(|config| minor(config.kubernetes_version.as_ref()?));
         if let Some(noted) = noted.filter(|noted| *noted != api) {
             self.find(Reason::KubeadmConfigVersionMismatch, "kubeadm-config", format!("specifies Kubernetes 1.{noted}, but the API server runs {server}"), "finish the interrupted upgrade with `kindling rollout resume` or, if no upgrade is in progress, correct `kubernetesVersion` with `kubectl -n kube-system edit configmap kubeadm-config`; until then, a joining control plane node would use the version in kubeadm-config");
         }
-        if self.observed.kubeadm.is_none() {
+        if self.api.kubeadm.is_none() {
             self.find(Reason::KubeadmConfigMissing, "kubeadm-config", "the ConfigMap is missing: no node can join", "a control plane node recreates it within two minutes. If it stays missing, run `kindling node logs --role control-plane --unit kindling-upgrade`");
         }
     }

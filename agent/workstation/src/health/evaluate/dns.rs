@@ -2,20 +2,25 @@
 
 use std::collections::BTreeSet;
 
-use super::DnsRow;
-use super::evaluate::{Evaluator, is_dns};
-use super::finding::Reason;
+use super::Evaluator;
+use crate::health::Reason;
+use crate::health::addons::is_dns;
+use crate::health::status::DnsRow;
 use host::api::dns::{self, Dns, Spread, spread};
-use host::api::objects::Pod;
+use host::api::objects::{Deployment, DeploymentSpec, Pod};
+use host::api::paths::KUBE_SYSTEM;
 
 impl Evaluator<'_> {
     pub(super) fn dns(&mut self) -> DnsRow {
+        let full_name = format!("{KUBE_SYSTEM}/{}", dns::NAME);
+        let coredns = self.api.deployments.iter().find(|it| it.metadata.full_name() == full_name);
         let observed = dns::Answers {
-            deployment: self.observed.coredns.clone(),
-            kubeadm: self.observed.kubeadm.clone(),
-            pods: self.observed.pods.iter().filter(|pod| is_dns(pod)).cloned().collect(),
-            slices: self.observed.dns_slices.clone(),
-            nodes: self.observed.nodes.clone(),
+            deployment: coredns
+                .map(|it| Deployment { spec: DeploymentSpec { replicas: it.desired() as u64 } }),
+            kubeadm: self.api.kubeadm.clone(),
+            pods: self.api.pods.iter().filter(|pod| is_dns(pod)).cloned().collect(),
+            slices: self.api.dns_slices.clone(),
+            nodes: self.api.nodes.clone(),
         };
         // The pod status from a node that is down is stale.
         let counts = |pod: &Pod| pod.node().is_some_and(|node| self.ready(node));
@@ -24,7 +29,7 @@ impl Evaluator<'_> {
             self.find(Reason::DnsUnavailable, "cluster DNS", format!("not available: {why}"), dns::REMEDY);
         }
         let nodes: BTreeSet<&str> = observed.pods().filter_map(Pod::node).collect();
-        if let Spread::Together { node, .. } = spread(&observed, &self.observed.nodes) {
+        if let Spread::Together { node, .. } = spread(&observed, &self.api.nodes) {
             self.notes.push(format!(
                 "all CoreDNS pods run on {node}: if that node fails, cluster DNS is down for several minutes; run `kubectl -n kube-system rollout restart deployment coredns` to reschedule the pods"
             ));
