@@ -22,7 +22,7 @@ use model::text::hidden::shown;
 const MAX_RESPONSE_BYTES: u64 = 128 << 20;
 const TOO_LARGE: &str = "the response is larger than";
 
-pub const NOSPACE_REMEDY: &str = "etcd has reached its quota: run `kindling etcd defrag`, which frees space and clears the alarm, or shows how to raise the quota";
+pub use model::health::NOSPACE_REMEDY;
 
 /// The identity of a client.
 #[derive(Clone, Debug, PartialEq)]

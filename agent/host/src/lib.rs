@@ -6,6 +6,7 @@ mod capture;
 mod client_cache;
 mod command;
 pub mod dhcp;
+pub mod dns_probe;
 pub mod download;
 pub mod emulated;
 pub mod error;
@@ -161,6 +162,11 @@ pub trait Host {
     fn callers(&self, _address: SocketAddr, _duration: Duration) -> io::Result<BTreeSet<IpAddr>> {
         Ok(BTreeSet::new())
     }
+    /// Starts to find out in the background whether a DNS server responds. The default implementation is for a host
+    /// without a network.
+    fn probe_dns(&self, _server: SocketAddr, _timeout: Duration) -> dns_probe::Pending {
+        Box::new(|| Ok(false))
+    }
     /// Resolves a host name to its IPv4 addresses.
     fn resolve(&self, name: &str) -> io::Result<Vec<std::net::Ipv4Addr>>;
 
@@ -168,6 +174,10 @@ pub trait Host {
     fn usage(&self) -> (f64, f64);
     /// Monotonic time since an arbitrary start.
     fn now(&self) -> Duration;
+    /// The clock of systemd's monotonic timestamps.
+    fn monotonic(&self) -> Duration {
+        self.now()
+    }
     /// Seconds since the epoch.
     fn wall_clock(&self) -> u64;
     fn clock(&self) -> Clock {

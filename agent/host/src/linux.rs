@@ -311,6 +311,10 @@ impl Host for Linux {
         self.start.elapsed()
     }
 
+    fn monotonic(&self) -> Duration {
+        clock_gettime(ClockId::CLOCK_MONOTONIC).map(Duration::from).unwrap_or_default()
+    }
+
     fn wall_clock(&self) -> u64 {
         SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_secs())
     }
@@ -359,6 +363,10 @@ impl Host for Linux {
 
     fn accepts(&self, address: SocketAddr, timeout: Duration) -> bool {
         TcpStream::connect_timeout(&address, timeout).is_ok()
+    }
+
+    fn probe_dns(&self, server: SocketAddr, timeout: Duration) -> crate::dns_probe::Pending {
+        crate::dns_probe::start(server, timeout)
     }
 
     fn ask_link(&self, interface: &str, addresses: &[Ipv4Addr]) -> io::Result<crate::link::Heard> {

@@ -8,23 +8,30 @@ use serde::{Deserialize, Serialize};
 
 /// The length of the abbreviated IDs that crictl prints.
 pub const CONTAINER_ID_CHARS: usize = 13;
+pub const VAR: &str = "/var";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Facts {
     /// Whether the node is a system container, which uses its host's clock and file systems.
     pub in_container: bool,
+    /// Whether the node has joined the cluster.
+    pub joined: bool,
+    /// Whether a restore keeps the node's etcd member from starting.
+    pub fenced: bool,
     /// /var, followed by each declared data disk.
     pub file_systems: Vec<FileSystem>,
     /// The units that Kindling manages, and all failed units.
     pub units: Vec<Unit>,
+    /// `None` if the node has no container runtime.
+    pub runtime: Option<Runtime>,
     /// The [`short_container_id`] of each running container. `None` if the node has no runtime, or it does not respond.
     pub running_containers: Option<BTreeSet<String>>,
-    /// The control plane's components that this node should run.
+    /// The control plane's components that this node should run. Empty if the runtime does not respond.
     pub static_pods: Vec<StaticPod>,
     /// The declared DNS servers.
     pub dns_servers: Vec<Server>,
-    /// The declared NTP servers.
+    /// The declared NTP servers, except those for which chrony has not had time yet.
     pub time_servers: Vec<Server>,
     /// `None` if the node has no etcd member, or the member does not respond.
     pub etcd: Option<Etcd>,
@@ -32,6 +39,7 @@ pub struct Facts {
     pub backups: Option<Backups>,
     /// When the kubelet's client certificate expires.
     pub kubelet_certificate_expiry: Option<u64>,
+    pub failed_checks: Vec<FailedCheck>,
 }
 
 impl Facts {
@@ -81,8 +89,10 @@ pub struct Space {
 pub struct Unit {
     /// The full name, such as `kubelet.service`.
     pub name: String,
-    /// Whether the unit is expected to run.
+    /// Whether systemd starts the unit at boot.
     pub enabled: bool,
+    /// Whether the node's role needs the unit.
+    pub required: bool,
     /// systemd's ActiveState and SubState.
     pub state: String,
     pub detail: String,
@@ -92,6 +102,17 @@ pub struct Unit {
     pub age_secs: u64,
     /// The automatic restarts since the last requested start.
     pub restarts: u32,
+    /// How many seconds ago the last few of these restarts were, the newest first. Empty after a long run.
+    pub recent_restarts: Vec<u64>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Runtime {
+    /// The unit that the kubelet talks to comes last.
+    pub units: Vec<String>,
+    /// Why the containers cannot be listed.
+    pub error: Option<String>,
 }
 
 /// The newest container of a static pod.
@@ -107,6 +128,20 @@ pub struct StaticPod {
     /// The time since the container was created.
     pub age_secs: u64,
     pub restarts: u32,
+    /// Only if the newest container is young, and has had several predecessors.
+    pub previous: Option<PreviousRun>,
+    /// Why the API server fails its readiness check.
+    pub not_ready: Option<String>,
+}
+
+/// The container that the newest one has replaced.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PreviousRun {
+    pub exit_code: i64,
+    pub run_secs: u64,
+    /// The time from its exit to its replacement.
+    pub backoff_secs: u64,
 }
 
 /// A DNS or NTP server.
@@ -145,4 +180,12 @@ pub struct Backups {
     pub copied: Option<u64>,
     /// Whether the last attempt to take or copy a snapshot has failed.
     pub last_attempt_failed: bool,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FailedCheck {
+    pub name: String,
+    pub cause: String,
+    pub remedy: String,
 }

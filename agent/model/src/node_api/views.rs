@@ -79,7 +79,7 @@ pub enum FaultKind {
     DiskFull,
     /// A data disk is not mounted, or a file system is read-only or does not respond.
     DiskUnavailable,
-    /// A unit or a static pod keeps exiting.
+    /// A unit keeps exiting. A static pod that does so is a fault of its container.
     RestartLoop,
     /// The container runtime does not respond.
     Runtime,

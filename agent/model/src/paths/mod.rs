@@ -193,6 +193,12 @@ pub const ADDON_SETTINGS: &str = "/var/lib/kindling/addon-settings.json";
 pub const SLOT_KEPT: &str = "/var/lib/kindling/slot-before.json";
 /// What a machine without a Node last reported of an upgrade.
 pub const UPGRADE_REPORT: &str = "/var/lib/kindling/upgrade-report.json";
+/// The faults that the node had before its step in a rollout.
+pub const EARLIER_FAULTS: &str = "/var/lib/kindling/earlier-faults.json";
+/// Has a marker file for each DNS or NTP server that has ever responded.
+pub const RESPONSIVE_SERVERS: &str = "/var/lib/kindling/responsive-servers";
+/// Why the last attempt to take or copy a snapshot has failed.
+pub const BACKUP_ERROR: &str = "/var/lib/kindling/backup-error";
 /// Archives of images that the operator put there.
 pub const ARCHIVES: &str = "/var/lib/kindling/images";
 /// Names of archives that were imported, a line each.

@@ -7,6 +7,7 @@ use crate::backup::copy::copy;
 use crate::backup::defragment;
 use crate::rollout::state::upgrade_state;
 use crate::system::events;
+use crate::system::health::backups;
 use crate::system::snapshots::list::{Snapshot, all};
 use crate::system::snapshots::member::Member;
 use crate::system::snapshots::replaced;
@@ -86,10 +87,13 @@ impl Now {
         {
             eprintln!("kindling: {}", error.with_remedy());
         }
-        let snapshot =
-            taken.inspect_err(|error| events::record(&host, &spec, "SnapshotFailed", &error.cause))?;
+        let snapshot = taken.inspect_err(|error| {
+            events::record(&host, &spec, "SnapshotFailed", &error.cause);
+            backups::record(&host, Some(error));
+        })?;
         // If a copy fails, the timer retries it in an hour.
         let copied = copy(&host, &spec);
+        backups::record(&host, copied.as_ref().err());
         if let (Ok(count @ 1..), Some(target)) = (&copied, spec.snapshots.target()) {
             print(&format!("copied {count} snapshot(s) to {target}"));
         }

@@ -12,6 +12,7 @@ use crate::system::control_planes;
 use crate::system::dhcp;
 use crate::system::facts::{Facts, facts_error};
 use crate::system::files;
+use crate::system::health::servers;
 use crate::system::identity;
 use crate::system::snapshots::take::Snapshotter;
 use crate::system::systemd::{self, Action};
@@ -48,6 +49,7 @@ pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
     let spec = load_spec(ROLE_FILE.as_ref(), &host)?;
     let is_node = spec.kubernetes().is_some();
     maintain_disks(&host, &spec);
+    servers::discover(&host, &spec);
     // Without kubelet.conf, this node has not joined the cluster yet.
     if is_node && !exists(&host, KUBELET_CONF).unwrap_or(false) {
         return Ok(Exit::Done);

@@ -4,18 +4,15 @@
 use super::facts::IN_CONTAINER;
 use host::error::StepError;
 use host::{Command, Host};
+use model::health::CONTAINER_DISK_BYTES;
 use model::paths::SPACE_RESERVE;
 
-/// The percentage of /var that must always stay free. etcd exits if a write fails because the disk is full.
-pub const MIN_FREE_PERCENT: u64 = 2;
+pub use model::health::{FULL_REMEDY, MIN_FREE_PERCENT};
+
 /// The percentage of free space below which the kubelet evicts pods by default (`nodefs.available`).
 pub const EVICTION_FREE_PERCENT: u64 = 10;
 
-pub const FULL_REMEDY: &str = "run `kindling node disk NODE --usage` to see what uses the space, and `kindling node prune NODE` to free some. To grow /var, give the node a larger disk, then reboot the node";
 const RESERVE_BYTES: u64 = 32 << 20;
-/// In a system container, /var is on the host's disk, so percentages refer to at most this size.
-/// [`EVICTION_FREE_PERCENT`] of it is 1 GiB, which is the kubelet's threshold in such a container.
-const CONTAINER_DISK_BYTES: u64 = 10 << 30;
 
 /// The total size and the free space of /var, in bytes.
 pub struct Space {

@@ -44,11 +44,6 @@ pub fn moves() -> Vec<VipMove> {
     State::load().moves
 }
 
-/// Whether this node owns the VIP.
-pub fn has_vip() -> bool {
-    moves().last().is_some_and(|last| last.holds)
-}
-
 /// Whether the VIP is on one of this node's interfaces. The watcher's state cannot tell, because keepalived reports
 /// nothing to the watcher on the only node that can own the VIP.
 pub fn owns_vip(spec: &NodeSpec) -> bool {

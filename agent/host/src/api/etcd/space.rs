@@ -10,14 +10,14 @@ use std::time::Duration;
 use super::{Etcd, Member, Storage};
 use crate::Host;
 use crate::error::StepError;
-use crate::kube::{KubeError, NOSPACE_REMEDY};
+use crate::kube::KubeError;
 use crate::retry::{Attempt, RetryPolicy, wait};
+
+pub use model::health::alarm_remedy;
 
 /// With less free quota, etcd counts as full. To store the largest object, it copies several neighboring ones.
 pub const MIN_FREE_BYTES: u64 = 8 << 20;
 const QUOTA_REMEDY: &str = "delete objects that you do not need. Or raise `quota-backend-bytes` in [etcd_args], run `kindling apply --direct NODE`, and repeat that for any other etcd members; add --force if there are fewer than three or a rollout is running. Then run `kindling etcd defrag`";
-const CORRUPT_REMEDY: &str =
-    "run `kindling etcd alarm --disarm`, then `kindling node rejoin` for the corrupt member";
 const REMEDY: &str = "run `kindling etcd status` to check the members";
 /// How long a member may take to respond again after its defragmentation, or to finish a compaction.
 const SETTLE_TIMEOUT_SECS: u64 = 300;
@@ -26,11 +26,6 @@ const MEASURE_TIMEOUT_SECS: u64 = 20;
 const WRITE_OVERHEAD_BYTES: u64 = 4 << 10;
 
 type Report<'a> = &'a mut dyn FnMut(&str);
-
-/// Returns the remedy for the `alarms` that a member reports. A corrupt member must be repaired first.
-pub fn alarm_remedy(alarms: &[String]) -> &'static str {
-    if alarms.iter().all(|it| it.contains("NOSPACE")) { NOSPACE_REMEDY } else { CORRUPT_REMEDY }
-}
 
 pub fn failed(error: KubeError) -> StepError {
     StepError::transient(format!("the etcd request failed: {error}"), REMEDY)

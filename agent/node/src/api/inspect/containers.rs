@@ -1,35 +1,16 @@
 //! Lists this node's containers through the container runtime, without the Kubernetes API.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use serde_json::Value;
-
-use super::{query, unparsable};
+use crate::system::health::containers;
 use host::Host;
 use host::error::StepError;
 use model::node_api::views::Container;
 use model::text::output::short_list;
 
-/// The length of the abbreviated IDs that crictl prints.
-const ID_CHARS: usize = 13;
-
 /// Returns all containers, sorted by pod and name. The instances of one container are listed newest first.
 pub fn list(host: &dyn Host) -> Result<Vec<Container>, StepError> {
-    let output = query(host, "crictl", &["ps", "--all", "--output=json"])?;
-    let parsed: Value = serde_json::from_str(&output).map_err(|_| unparsable("crictl"))?;
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let mut items: Vec<&Value> = parsed["containers"].as_array().into_iter().flatten().collect();
-    items.sort_by_key(|item| Reverse(text(&item["createdAt"]).parse::<u64>().unwrap_or(0)));
-    let container = |item: &Value| Container {
-        id: text(&item["id"]).chars().take(ID_CHARS).collect(),
-        namespace: text(&item["labels"]["io.kubernetes.pod.namespace"]),
-        pod: text(&item["labels"]["io.kubernetes.pod.name"]),
-        name: text(&item["metadata"]["name"]),
-        state: item["state"].as_str().unwrap_or("created").trim_start_matches("CONTAINER_").to_lowercase(),
-        restarts: item["metadata"]["attempt"].as_u64().and_then(|count| count.try_into().ok()).unwrap_or(0),
-    };
-    let mut list: Vec<Container> = items.into_iter().map(container).collect();
+    let mut list = Vec::from_iter(containers::list(host)?.into_iter().map(|it| it.container));
     list.sort_by(|a, b| (&a.namespace, &a.pod, &a.name).cmp(&(&b.namespace, &b.pod, &b.name)));
     Ok(list)
 }

@@ -8,6 +8,7 @@ use crate::certs::renew::{Renewal, due};
 use crate::system::certificates::list::entries;
 use crate::system::certificates::list::{Entry, from_the_future, invalid};
 use crate::system::files;
+use crate::system::health::backups;
 use crate::system::kubeadm;
 use crate::system::lock::await_lock;
 use crate::system::snapshots::member::Member;
@@ -91,6 +92,7 @@ impl Run<'_> {
             let snapshot = self.locked("snapshot now", || snapshotter.take())?;
             self.announce("SnapshotTaken", &format!("took the snapshot {snapshot}"));
             let copied = copy(host, spec);
+            backups::record(host, copied.as_ref().err());
             if let Err(error) = snapshotter.annotate_node() {
                 (self.report)(&format!("warning: cannot record the snapshot on the Node: {error}"));
             }

@@ -34,7 +34,7 @@ pub fn local_status(host: &dyn Host, spec: &NodeSpec, assignment: Option<Assignm
         role: spec.role_name(),
         // The agent reaches `State::Done` only after it has seen the host's services running.
         ready: load(host).is_ok_and(|status| status.is_some_and(|status| status.state == State::Done)),
-        has_vip: vip_state::has_vip(),
+        has_vip: vip_state::owns_vip(spec),
         zone: None,
         image: running(host).map(|image| image.version),
         since: 0,
