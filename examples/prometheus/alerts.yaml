@@ -34,6 +34,65 @@ groups:
             Run `kindling node status {{ $labels.instance }} --steps` and
             `kindling node logs {{ $labels.instance }} --unit kindling`.
 
+      - alert: KindlingDiskFull
+        expr: kindling_fault{kind=~"disk|disk-full"} == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.name }} is full on {{ $labels.instance }}."
+          remedy: Run `kindling node disk {{ $labels.instance }} --usage`, and free space or enlarge the disk.
+
+      - alert: KindlingDiskAlmostFull
+        expr: |
+          kindling_filesystem_free_bytes < 0.1 * kindling_filesystem_size_bytes and kindling_filesystem_free_bytes < 5 * 2^30
+          or kindling_filesystem_free_inodes < 0.05 * kindling_filesystem_inodes
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.mount }} is almost full on {{ $labels.instance }}."
+          remedy: Run `kindling node disk {{ $labels.instance }} --usage`, and free space or enlarge the disk.
+
+      # A restart loop, a stopped service, a hung runtime, a missing or read-only disk, an etcd alarm or lost quorum.
+      - alert: KindlingNodeFault
+        expr: kindling_fault{kind!~"disk|disk-full|dns-server|time-server|backup|unknown"} == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.name }} has the fault {{ $labels.kind }} on {{ $labels.instance }}."
+          remedy: Run `kindling node status {{ $labels.instance }}` for the cause and its remedy.
+
+      - alert: KindlingDnsServerDown
+        expr: kindling_dns_server_up == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The DNS server {{ $labels.server }} does not respond to {{ $labels.instance }}.
+          remedy: Repair the server, or correct `dns` in the cluster file and run `kindling apply`.
+
+      - alert: KindlingTimeServerDown
+        expr: kindling_time_server_up == 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The NTP server {{ $labels.server }} does not respond to {{ $labels.instance }}.
+          remedy: Repair the server, or correct `ntp` in the cluster file and run `kindling apply`.
+
+      - alert: KindlingEtcdNearQuota
+        expr: kindling_etcd_size_bytes > 0.8 * kindling_etcd_quota_bytes
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The etcd database of {{ $labels.instance }} is near its quota.
+          remedy: Run `kindling etcd defrag`, which frees space, or shows how to raise the quota.
+
+      - alert: KindlingSnapshotFailing
+        expr: kindling_fault{kind="backup"} == 1
+        for: 90m
+        labels: { severity: warning }
+        annotations:
+          summary: Taking or copying an etcd snapshot keeps failing on {{ $labels.instance }}.
+          remedy: Run `kindling node status {{ $labels.instance }}` for the cause and its remedy.
+
       - alert: KindlingCertificateExpiresSoon
         expr: 7 * 86400 <= (min by (job, instance) (kindling_certificate_expiry_timestamp_seconds) - time()) < 30 * 86400
         for: 1h

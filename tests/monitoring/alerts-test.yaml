@@ -311,3 +311,140 @@ tests:
               remedy: >-
                 Run `kindling node status cp1`, `kindling node slots cp1` and `kindling snapshot list --node cp1` to find
                 the error.
+
+  - name: "KindlingDiskFull: a short peak is ignored"
+    interval: 1m
+    input_series:
+      - series: kindling_fault{job="kindling", instance="cp1", kind="disk-full", name="/var/mnt/data"}
+        values: 1+0x20
+      - series: kindling_fault{job="kindling", instance="cp2", kind="disk", name="/var"}
+        values: 1 1 stale
+    alert_rule_test:
+      - { alertname: KindlingDiskFull, eval_time: 4m, exp_alerts: [] }
+      - alertname: KindlingDiskFull
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kindling, instance: cp1, kind: disk-full, name: /var/mnt/data }
+            exp_annotations:
+              summary: /var/mnt/data is full on cp1.
+              remedy: Run `kindling node disk cp1 --usage`, and free space or enlarge the disk.
+
+  - name: "KindlingDiskAlmostFull: a large disk with space, an empty small one and one without an inode limit are ignored"
+    interval: 1m
+    input_series:
+      - series: kindling_filesystem_free_bytes{job="kindling", instance="cp1", mount="/var"}
+        values: 1e9+0x20
+      - series: kindling_filesystem_size_bytes{job="kindling", instance="cp1", mount="/var"}
+        values: 2e10+0x20
+      - series: kindling_filesystem_free_bytes{job="kindling", instance="cp2", mount="/var"}
+        values: 2e10+0x20
+      - series: kindling_filesystem_size_bytes{job="kindling", instance="cp2", mount="/var"}
+        values: 1e12+0x20
+      - series: kindling_filesystem_free_bytes{job="kindling", instance="cp2", mount="/var/mnt/data"}
+        values: 1e7+0x20
+      - series: kindling_filesystem_size_bytes{job="kindling", instance="cp2", mount="/var/mnt/data"}
+        values: 1e7+0x20
+      - series: kindling_filesystem_free_inodes{job="kindling", instance="cp2", mount="/var"}
+        values: 0+0x20
+      - series: kindling_filesystem_inodes{job="kindling", instance="cp2", mount="/var"}
+        values: 0+0x20
+    alert_rule_test:
+      - { alertname: KindlingDiskAlmostFull, eval_time: 14m, exp_alerts: [] }
+      - alertname: KindlingDiskAlmostFull
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kindling, instance: cp1, mount: /var }
+            exp_annotations:
+              summary: /var is almost full on cp1.
+              remedy: Run `kindling node disk cp1 --usage`, and free space or enlarge the disk.
+
+  - name: "KindlingNodeFault: a restart, and a fault with its own alert, are ignored"
+    interval: 1m
+    input_series:
+      - series: kindling_fault{job="kindling", instance="cp1", kind="restart-loop", name="kubelet.service"}
+        values: 1+0x20
+      - series: kindling_fault{job="kindling", instance="cp2", kind="container", name="etcd"}
+        values: 1 1 stale
+      - series: kindling_fault{job="kindling", instance="cp2", kind="backup", name="snapshot"}
+        values: 1+0x20
+    alert_rule_test:
+      - { alertname: KindlingNodeFault, eval_time: 4m, exp_alerts: [] }
+      - alertname: KindlingNodeFault
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kindling, instance: cp1, kind: restart-loop, name: kubelet.service }
+            exp_annotations:
+              summary: kubelet.service has the fault restart-loop on cp1.
+              remedy: Run `kindling node status cp1` for the cause and its remedy.
+
+  - name: "KindlingDnsServerDown: a short outage is ignored"
+    interval: 1m
+    input_series:
+      - series: kindling_dns_server_up{job="kindling", instance="cp1", server="192.0.2.53"}
+        values: 0+0x20
+      - series: kindling_dns_server_up{job="kindling", instance="cp2", server="192.0.2.53"}
+        values: 0 0 1+0x18
+    alert_rule_test:
+      - { alertname: KindlingDnsServerDown, eval_time: 4m, exp_alerts: [] }
+      - alertname: KindlingDnsServerDown
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kindling, instance: cp1, server: 192.0.2.53 }
+            exp_annotations:
+              summary: The DNS server 192.0.2.53 does not respond to cp1.
+              remedy: Repair the server, or correct `dns` in the cluster file and run `kindling apply`.
+
+  - name: "KindlingTimeServerDown: a short outage is ignored"
+    interval: 1m
+    input_series:
+      - series: kindling_time_server_up{job="kindling", instance="cp1", server="ntp.test"}
+        values: 0+0x20
+      - series: kindling_time_server_up{job="kindling", instance="cp2", server="ntp.test"}
+        values: 0 0 1+0x18
+    alert_rule_test:
+      - { alertname: KindlingTimeServerDown, eval_time: 14m, exp_alerts: [] }
+      - alertname: KindlingTimeServerDown
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kindling, instance: cp1, server: ntp.test }
+            exp_annotations:
+              summary: The NTP server ntp.test does not respond to cp1.
+              remedy: Repair the server, or correct `ntp` in the cluster file and run `kindling apply`.
+
+  - name: "KindlingEtcdNearQuota: the member's own quota counts"
+    interval: 1m
+    input_series:
+      - series: kindling_etcd_size_bytes{job="kindling", instance="cp1"}
+        values: 1.9e9+0x20
+      - series: kindling_etcd_quota_bytes{job="kindling", instance="cp1"}
+        values: 2e9+0x20
+      - series: kindling_etcd_size_bytes{job="kindling", instance="cp2"}
+        values: 1.9e9+0x20
+      - series: kindling_etcd_quota_bytes{job="kindling", instance="cp2"}
+        values: 8e9+0x20
+    alert_rule_test:
+      - { alertname: KindlingEtcdNearQuota, eval_time: 14m, exp_alerts: [] }
+      - alertname: KindlingEtcdNearQuota
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kindling, instance: cp1 }
+            exp_annotations:
+              summary: The etcd database of cp1 is near its quota.
+              remedy: Run `kindling etcd defrag`, which frees space, or shows how to raise the quota.
+
+  - name: "KindlingSnapshotFailing: a successful retry is ignored"
+    interval: 1m
+    input_series:
+      - series: kindling_fault{job="kindling", instance="cp1", kind="backup", name="snapshot"}
+        values: 1+0x95
+      - series: kindling_fault{job="kindling", instance="cp2", kind="backup", name="snapshot"}
+        values: 1+0x60 stale
+    alert_rule_test:
+      - { alertname: KindlingSnapshotFailing, eval_time: 89m, exp_alerts: [] }
+      - alertname: KindlingSnapshotFailing
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kindling, instance: cp1, kind: backup, name: snapshot }
+            exp_annotations:
+              summary: Taking or copying an etcd snapshot keeps failing on cp1.
+              remedy: Run `kindling node status cp1` for the cause and its remedy.

@@ -3,7 +3,7 @@ use crate::node_api::views::{Fault, FaultKind, NodeStatus};
 
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
-const DATA: &str = "/var/mnt/data";
+const DATA: &str = "/data";
 
 fn unit(name: &str) -> Unit {
     let (state, detail) = ("active".into(), "running".into());
@@ -14,7 +14,7 @@ fn worker() -> Facts {
     Facts {
         joined: true,
         units: ["kubelet", "containerd", "kindling"].map(unit).into(),
-        runtime: Some(Runtime { units: vec!["containerd.service".into()], error: None }),
+        runtime: Some(Runtime { units: vec![crate::paths::unit::CONTAINERD.into()], error: None }),
         ..Facts::default()
     }
 }
@@ -111,7 +111,7 @@ fn remedy_of_a_crashing_kubelet_starts_with_its_repair() {
             "x\ndelete the checkpoint \"/var/lib/kubelet/cpu_manager_state\"",
             "reboot NODE --direct --no-drain",
         ),
-        ("kubelet config file \"/var/lib/kubelet/config.yaml\" was empty", "node update-kubelet NODE"),
+        ("kubelet config file \"config.yaml\" was empty", "node update-kubelet NODE"),
         ("reading config.yaml\nunknown flag", "node restart kindling NODE"),
     ] {
         let fault = faults_with(&kubelet_at(9, &[0, 3, 6]), log).remove(0);

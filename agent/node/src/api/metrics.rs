@@ -244,12 +244,7 @@ mod tests {
             |address: &str, has_responded| Server { address: address.into(), responds: false, has_responded };
         let facts = Facts {
             in_container: true,
-            file_systems: vec![FileSystem {
-                mount: "/var/mnt/a".into(),
-                mounted: true,
-                read_only: false,
-                space,
-            }],
+            file_systems: vec![FileSystem { mount: "/a".into(), mounted: true, read_only: false, space }],
             dns_servers: vec![server("192.0.2.1", true), server("192.0.2.2", false)],
             ..Facts::default()
         };
@@ -258,12 +253,12 @@ mod tests {
         assert_eq!(
             Vec::from_iter(out.text.lines().filter_map(|line| line.strip_prefix("kindling_"))),
             [
-                r#"fault{kind="disk-full",name="/var/mnt/a"} 1"#,
+                r#"fault{kind="disk-full",name="/a"} 1"#,
                 r#"fault{kind="dns-server",name="192.0.2.1"} 1"#,
-                r#"filesystem_size_bytes{mount="/var/mnt/a"} 4096"#,
-                r#"filesystem_free_bytes{mount="/var/mnt/a"} 0"#,
-                r#"filesystem_inodes{mount="/var/mnt/a"} 0"#,
-                r#"filesystem_free_inodes{mount="/var/mnt/a"} 0"#,
+                r#"filesystem_size_bytes{mount="/a"} 4096"#,
+                r#"filesystem_free_bytes{mount="/a"} 0"#,
+                r#"filesystem_inodes{mount="/a"} 0"#,
+                r#"filesystem_free_inodes{mount="/a"} 0"#,
                 r#"dns_server_up{server="192.0.2.1"} 0"#,
             ]
         );
