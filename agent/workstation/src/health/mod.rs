@@ -5,9 +5,10 @@
 //! ```
 //!
 //! An [`Observer`] performs all input and output, and judges nothing. [`evaluate()`] is pure, and is the only source of
-//! findings.
+//! findings. Every operation ends in [`done`].
 
 mod addons;
+pub mod done;
 mod evaluate;
 mod finding;
 mod observation;

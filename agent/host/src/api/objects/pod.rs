@@ -123,6 +123,7 @@ pub struct Container {
     pub resources: Resources,
     #[serde(deserialize_with = "or_default")]
     pub ports: Vec<Port>,
+    pub readiness_probe: Option<IgnoredAny>,
     /// Set for an init container that keeps running as a sidecar.
     pub restart_policy: Option<IgnoredAny>,
 }
