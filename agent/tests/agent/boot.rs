@@ -4,13 +4,14 @@ use std::io::{self, ErrorKind};
 use std::net::Ipv4Addr;
 use std::path::Path;
 
-use crate::support::{Told, facts, machine, role_text};
-use host::fake::Fake;
-use model::error::{CliError, CliResult, Exit};
-use model::paths::{CONFIG_APPLIED, FENCED, KEY_HISTORY, REJOINING, RESTORING, ROLE_FILE, SLOT_KEPT};
+use crate::support::{Told, facts, machine, role_text, spec};
+use host::fake::{Cut, Fake};
+use model::error::{CliError, Exit};
+use model::node_api::views::{Fault, FaultKind};
+use model::paths::{self, FENCED, RESTORING, ROLE_FILE, STATUS_FILE};
 use model::role::NodeSpec;
-use model::status::{ConsoleLine, State, Status};
-use node::boot::{self, Environment, PHASES};
+use model::status::{ConsoleLine, Failure, State, Status};
+use node::boot::{self, Environment, OnFailure, PHASES};
 use node::system::console::Observer;
 use node::system::facts::Facts;
 use node::system::status_record;
@@ -20,20 +21,21 @@ pub struct Agent<'a> {
     pub console: Told,
     /// The node name with which the peer server was started.
     peer_server: Option<String>,
-    is_port_taken: bool,
+    /// The phase whose call to this environment fails.
+    fails_in: &'static str,
 }
 
 impl<'a> Agent<'a> {
     pub fn on(host: &'a Fake) -> Self {
-        Self { host, console: Told::default(), peer_server: None, is_port_taken: false }
+        Self { host, console: Told::default(), peer_server: None, fails_in: "" }
     }
 
-    pub fn run(&mut self) -> CliResult {
+    pub fn run(&mut self) -> Exit {
         boot::run(PHASES, self.host, self, Path::new(ROLE_FILE))
     }
 
     /// Runs the phases that precede the phase `name`.
-    pub fn run_until(&mut self, name: &str) -> CliResult {
+    pub fn run_until(&mut self, name: &str) -> Exit {
         let end = PHASES.iter().position(|phase| phase.name == name).unwrap();
         boot::run(&PHASES[..end], self.host, self, Path::new(ROLE_FILE))
     }
@@ -47,11 +49,15 @@ impl Observer for Agent<'_> {
 
 impl Environment for Agent<'_> {
     fn gather_facts(&self, spec: &NodeSpec) -> io::Result<Facts> {
+        if self.fails_in == "gather-facts" {
+            // A library's error may quote anything.
+            return Err(io::Error::other(format!("netlink: {}", spec.kubernetes().unwrap().token.expose())));
+        }
         Ok(facts(spec, self.host))
     }
 
     fn start_peer_server(&mut self, spec: &NodeSpec) -> io::Result<()> {
-        if self.is_port_taken {
+        if self.fails_in == "start-peer-server" {
             return Err(ErrorKind::AddrInUse.into());
         }
         self.peer_server = Some(spec.name.to_string());
@@ -77,7 +83,7 @@ pub fn start_agent(host: &Fake) -> Status {
 /// Also returns the lines on the console.
 pub fn start_agent_told(host: &Fake) -> (Status, Told) {
     let mut agent = Agent::on(host);
-    let exit = agent.run().unwrap_or_else(|error| panic!("{}", error.cause()));
+    let exit = agent.run();
     let status = status_record::load(host).unwrap().expect("a status record");
     assert_eq!(exit, status.exit_code(), "{:?}", status.failure);
     (status, agent.console)
@@ -92,8 +98,12 @@ pub fn reboot(host: &Fake) -> Status {
 pub fn reboot_and_recover(host: &Fake) -> Result<(), CliError> {
     host.boot();
     let mut agent = Agent::on(host);
-    assert_eq!(agent.run_until("wait-for-dhcp")?, Exit::Done, "{:?}", agent.console.0);
-    Ok(())
+    let exit = agent.run_until("wait-for-dhcp");
+    if exit == Exit::Done {
+        return Ok(());
+    }
+    let failure = status_record::load(host)?.and_then(|it| it.failure).expect("a recorded failure");
+    Err(CliError::new(exit, failure.cause, failure.remedy))
 }
 
 fn joined(node: &str) -> Fake {
@@ -103,31 +113,133 @@ fn joined(node: &str) -> Fake {
     host
 }
 
+/// Returns the record, guestinfo and the login banner.
+fn published(host: &Fake) -> [String; 3] {
+    let guestinfo = host.guestinfo.borrow().get("guestinfo.kindling.status").cloned();
+    [host.text(STATUS_FILE), guestinfo, host.text("/run/issue.d/kindling.issue")]
+        .map(Option::unwrap_or_default)
+}
+
+pub fn on_vmware(host: &Fake) {
+    host.put("/sys/class/dmi/id/sys_vendor", "VMware, Inc.\n");
+}
+
+/// Checks that the failure of `phase` is shown with its cause and remedy wherever an operator looks, and returns it.
+pub fn shown_failure(host: &Fake, console: &Told, phase: &str) -> Failure {
+    let status = status_record::load(host).unwrap().unwrap();
+    let stops = PHASES.iter().any(|it| it.name == phase && it.on_failure == OnFailure::Stop);
+    let failures = if stops { status.failure.as_slice() } else { &status.warnings };
+    let failure = failures.iter().find(|it| it.step == phase).unwrap_or_else(|| panic!("{phase}: {status}"));
+    assert!(!failure.cause.is_empty() && !failure.remedy.is_empty(), "{failure:?}");
+    assert_eq!(status.phase_failure().is_some_and(|it| it.step == phase), stops, "{phase}");
+    let [_, guestinfo, banner] = published(host);
+    for text in [guestinfo, banner, console.0.join("\n"), status.to_string()] {
+        let start = |text: &str| text.chars().take_while(|it| *it != '\n').take(40).collect::<String>();
+        let parts = [format!(" {phase}: "), start(&failure.cause), start(&failure.remedy)];
+        assert!(parts.iter().all(|it| text.contains(it)), "{phase}: {text}");
+    }
+    let (faults, warnings) = status_record::problems(&status);
+    let reported = if stops || !failure.retry { faults } else { warnings };
+    let is_it = |it: &Fault| {
+        (it.kind, it.name.as_str()) == (FaultKind::Step, phase)
+            && it.cause == failure.cause
+            && it.remedy.contains(&failure.remedy)
+    };
+    let fails_a_step_too =
+        !stops && status.failure.as_ref().is_some_and(|it| it.cause.contains(&failure.cause));
+    assert!(reported.iter().any(is_it) != fails_a_step_too, "{phase}: {reported:?}");
+    failure.clone()
+}
+
 #[test]
-fn unreadable_state_stops_the_boot_only_if_the_node_could_lose_data_or_settings() {
-    for (path, stops) in [
-        (SLOT_KEPT, false),
-        ("/var/lib/cloud/instance/user-data.txt.i", false),
-        (KEY_HISTORY, true),
-        (CONFIG_APPLIED, true),
-        (RESTORING, true),
-        (REJOINING, true),
-    ] {
-        let host = joined("w1");
-        host.unreadable.borrow_mut().insert(path.into(), ErrorKind::Other);
-        let mut agent = Agent::on(&host);
-        match agent.run() {
-            Err(error) => assert!(stops && error.cause().contains(path), "{path}: {}", error.cause()),
-            Ok(exit) => assert_eq!((exit, stops), (Exit::Done, false), "{path}: {:?}", agent.console.0),
+fn failure_of_each_phase_is_shown_until_a_later_run_succeeds() {
+    let unreadable = [
+        ("restore-previous-slot", paths::SLOT_KEPT),
+        ("forget-previous-seeds", paths::SEED_ID),
+        ("complete-seed", "/var/lib/cloud/instance/user-data.txt.i"),
+        ("keep-rotated-keys", paths::KEY_HISTORY),
+        ("keep-applied-settings", paths::CONFIG_APPLIED),
+        ("role-file", ROLE_FILE),
+        ("identify-cluster", "/etc/kubernetes/pki/sa.key"),
+        ("restore-certificates", paths::CERTS_RENEWAL),
+        ("restore-manifests", paths::API_SERVER_MANIFEST),
+        ("finish-restore", RESTORING),
+        ("finish-rejoin", paths::REJOINING),
+        ("catch-up", paths::LEDGER),
+    ];
+    // The first two cannot fail. `reconfigure::reconcile` tests the third, and `guestinfo` the steps of the last.
+    let elsewhere = ["delay-retry", "wait-for-dhcp", "reload-settings", "bootstrap"];
+    for phase in PHASES.iter().filter(|it| !elsewhere.contains(&it.name)) {
+        let (name, host) = (phase.name, joined(if phase.name == "catch-up" { "cp1" } else { "w1" }));
+        on_vmware(&host);
+        let before = status_record::load(&host).unwrap().unwrap();
+        let path = unreadable.iter().find(|it| it.0 == name).map(|it| it.1);
+        host.unreadable.borrow_mut().extend(path.map(|path| (path.into(), ErrorKind::Other)));
+        if name == "check-fence" {
+            host.put(FENCED, "");
+        } else if name == "restore-manifests" {
+            host.put(paths::UPGRADING, "");
+        } else if name == "sync-seed" {
+            host.put(paths::SEED, "");
+            let dry_run = host.clone();
+            Agent::on(&dry_run).run_until("delay-retry");
+            host.fail_at(dry_run.effects(), Cut::Before);
         }
-        assert_eq!(agent.console.0.is_empty(), stops, "{path}: no step runs after the boot has stopped");
+        let mut agent = Agent { fails_in: name, ..Agent::on(&host) };
+        let exit = agent.run();
+        let failure = shown_failure(&host, &agent.console, name);
+        assert!(failure.cause.contains(path.unwrap_or_default()), "{failure:?}");
+        let after = status_record::load(&host).unwrap().unwrap();
+        assert_eq!(exit, after.exit_code(), "{name}");
+        let has_run_steps = agent.console.0.iter().any(|line| line.starts_with("kindling[1/"));
+        assert_eq!(has_run_steps, phase.on_failure == OnFailure::Warn, "{name}");
+        let memory = |it: &Status| {
+            // A run that reaches the steps plans them again.
+            let completed =
+                it.steps.iter().filter(|step| step.completed && !has_run_steps).map(|step| step.id.clone());
+            (it.role.clone(), it.joined.clone(), Vec::from_iter(completed))
+        };
+        assert_eq!(memory(&after), memory(&before), "{name}");
+        let secret = &spec("w1").kubernetes().unwrap().token.expose()[7..].to_owned();
+        assert!(!published(&host).iter().chain(&agent.console.0).any(|it| it.contains(secret)), "{name}");
+
+        host.unreadable.borrow_mut().clear();
+        host.disk.borrow_mut().files.remove(Path::new(FENCED));
+        let status = start_agent(&host);
+        assert_eq!((status.state, status.failure, status.warnings), (State::Done, None, vec![]), "{name}");
+        assert!(!published(&host)[1..].iter().any(|it| it.contains(name)), "{name}");
     }
 }
 
 #[test]
-fn boot_continues_if_the_peer_server_cannot_start() {
-    let host = joined("cp1");
-    assert_eq!(Agent { is_port_taken: true, ..Agent::on(&host) }.run().unwrap(), Exit::Done);
+fn phase_fails_visibly_without_a_role_file_and_keeps_a_damaged_record() {
+    for record in [None, Some("{ damaged")] {
+        let host = Fake::new();
+        on_vmware(&host);
+        record.into_iter().for_each(|text| host.put(STATUS_FILE, text));
+        host.put(paths::KEY_HISTORY, "{ damaged");
+        let mut agent = Agent::on(&host);
+        assert_eq!(agent.run(), Exit::Config);
+        let [stored, guestinfo, _] = published(&host);
+        assert!(guestinfo.starts_with("failed: step keep-rotated-keys: "), "{guestinfo}");
+        match record {
+            Some(text) => assert_eq!(stored, text),
+            None => assert!(!shown_failure(&host, &agent.console, "keep-rotated-keys").retry),
+        }
+    }
+}
+
+#[test]
+fn syntax_error_beside_a_secret_does_not_publish_the_secret() {
+    let secret = spec("w1").kubernetes().unwrap().token.expose()[7..].to_owned();
+    for broken in [format!("{secret}\" x"), format!("{secret}!"), format!("{secret}\n")] {
+        let host = machine("w1");
+        on_vmware(&host);
+        host.put(ROLE_FILE, &role_text("w1").replace(&secret, &broken));
+        let (_, console) = start_agent_told(&host);
+        shown_failure(&host, &console, "role-file");
+        assert!(!published(&host).iter().chain(&console.0).any(|it| it.contains(&secret)), "{:?}", console.0);
+    }
 }
 
 #[test]
@@ -135,8 +247,28 @@ fn fenced_node_responds_to_its_peers_but_runs_no_step() {
     let host = joined("cp1");
     host.put(FENCED, "");
     let mut agent = Agent::on(&host);
-    assert!(agent.run().unwrap_err().cause().starts_with("this node is fenced"));
-    assert_eq!((agent.peer_server.as_deref(), agent.console.0.len()), (Some("cp1"), 0));
+    assert_eq!(agent.run(), Exit::Config);
+    assert_eq!((agent.peer_server.as_deref(), agent.console.0.len()), (Some("cp1"), 1));
+    assert!(agent.console.0[0].contains("cp1: FAILED: phase check-fence: this node is fenced"));
+}
+
+#[test]
+fn ready_step_reverts_the_cordon_of_a_reboot_and_reports_if_it_cannot() {
+    for is_rejected in [false, true] {
+        let host = joined("w1");
+        let mut cluster = host.cluster.borrow_mut();
+        cluster.node_says.insert("annotations kindling/cordoned-in-boot".into(), "previous".into());
+        (cluster.is_cordoned, cluster.rejects_node_changes) = (true, is_rejected);
+        drop(cluster);
+        let status = start_agent(&host);
+        let remark =
+            status.steps.iter().find(|it| it.id == "ready").unwrap().detail.clone().unwrap_or_default();
+        assert_eq!(status.state, State::Done, "{status}");
+        assert_eq!(
+            [host.cluster.borrow().is_cordoned, remark.contains("kubectl uncordon w1")],
+            [is_rejected; 2]
+        );
+    }
 }
 
 #[test]
@@ -163,7 +295,7 @@ fn seed_of_another_cluster_does_not_finish_a_restore() {
     host.disk.borrow_mut().files.remove(Path::new(model::paths::ACCEPTED_ROLE_FILE));
     host.put(RESTORING, "");
     let mut agent = Agent::on(&host);
-    assert_eq!(agent.run().unwrap(), Exit::Config);
+    assert_eq!(agent.run(), Exit::Config);
     assert!(agent.console.0.iter().any(|line| line.contains("the seed belongs to another cluster")));
     assert!(agent.peer_server.is_none() && host.text(RESTORING).is_some());
 }

@@ -1,12 +1,14 @@
 //! Cluster DNS on hosts in memory: it works without an upstream, it is waited for, and it does not stay on one machine.
 
+use std::time::Duration;
+
 use crate::boot::start_agent;
 use crate::support::{machine, run, run_told, spec};
 use host::Host;
 use host::fake::{Cut, Fake, FakeDns};
 use model::role::{NodeSpec, Role};
 use model::status::{State, Status, StepRecord, StepState};
-use node::system::cluster_dns::spread_after_bootstrap;
+use node::system::cluster_dns::spread_to_new_nodes;
 use serde_json::json;
 use time::format_description::well_known::Rfc3339;
 
@@ -270,18 +272,25 @@ fn a_control_plane_that_joins_takes_one_of_two_pods() {
 
 /// No bootstrap step runs at that time, because a worker may not evict pods.
 #[test]
-fn a_new_control_plane_node_moves_a_pod_to_a_node_that_joins_after_its_bootstrap() {
-    for spec in [spec("cp1"), without_addons("cp1")] {
-        for (age_in_minutes, expected) in [(1, ["cp1", "cp2"]), (16, ["cp1", "cp1"])] {
+fn node_that_becomes_ready_later_causes_one_eviction() {
+    // The pod sticks to its node, or not; the other node's clock is ahead by some minutes.
+    for (sticks, ahead, expected) in [(false, 0, "cp2"), (true, 0, "cp1"), (true, 3, "cp1")] {
+        for spec in [spec("cp1"), without_addons("cp1")] {
             let host = machine("cp1");
             assert_eq!(run(&spec, &host).state, State::Done);
-            change_dns(&host, |dns| *dns = FakeDns::on("cp1"));
-            let created = host::date(&host) - time::Duration::minutes(age_in_minutes);
-            let created = created.format(&Rfc3339).unwrap();
-            let node = json!({ "metadata": { "name": "cp1", "uid": "cp1", "creationTimestamp": created } });
-            host.cluster.borrow_mut().answers.insert("/api/v1/nodes/cp1".into(), node);
-            spread_after_bootstrap(&host, &spec).unwrap();
-            assert_eq!(nodes_of(&host), expected, "after {age_in_minutes} min");
+            let replaced = Some(host::date(&host));
+            change_dns(&host, |dns| *dns = FakeDns { sticks, replaced, ..FakeDns::on("cp1") });
+            host.sleep(Duration::from_secs(86_400));
+            let since = (host::date(&host) + time::Duration::minutes(ahead)).format(&Rfc3339).unwrap();
+            let ready = json!({ "type": "Ready", "status": "True", "lastTransitionTime": since });
+            let node =
+                json!({ "metadata": { "name": "cp2", "uid": "cp2" }, "status": { "conditions": [ready] } });
+            host.cluster.borrow_mut().answers.insert("/api/v1/nodes".into(), json!({ "items": [node] }));
+            for _ in 0..10 {
+                host.sleep(Duration::from_secs(61));
+                spread_to_new_nodes(&host, &spec).unwrap();
+            }
+            assert_eq!((nodes_of(&host), dns(&host).made), (vec!["cp1".to_owned(), expected.to_owned()], 3));
         }
     }
 }

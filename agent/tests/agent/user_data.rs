@@ -81,7 +81,7 @@ fn node_joins_and_keeps_no_secret_whatever_the_encoding_and_order() {
             }
             let host = new_node(node, &case);
             let mut agent = Agent::on(&host);
-            assert_eq!(agent.run().unwrap(), Exit::Done, "{name}: {:?}", agent.console.0);
+            assert_eq!(agent.run(), Exit::Done, "{name}: {:?}", agent.console.0);
             assert!(host.text(NODE_API_FILE).unwrap().contains("PRIVATE KEY"), "{name}");
             let warns = agent.console.0.iter().any(|line| line.contains("cloud-init has not written /etc/"));
             assert_eq!(warns, name.starts_with("drops-"), "{name}: {:?}", agent.console.0);
@@ -133,7 +133,7 @@ fn console_reports_user_data_without_a_role_file() {
     start_agent(&host);
     attach(&host, &cases.join("no-seed"));
     let mut agent = Agent::on(&host);
-    assert_eq!(agent.run().unwrap(), Exit::Done);
+    assert_eq!(agent.run(), Exit::Done);
     assert!(agent.console.0[0].contains(MESSAGE), "{:?}", agent.console.0);
 }
 
@@ -301,7 +301,7 @@ fn console_reports_lost_vendor_data_and_files_that_cloud_init_skipped() {
             host.put(&format!("{SEED}/{name}"), text);
         }
         let mut agent = Agent::on(&host);
-        assert_eq!(agent.run().unwrap(), Exit::Done, "{:?}", agent.console.0);
+        assert_eq!(agent.run(), Exit::Done, "{:?}", agent.console.0);
         let console = agent.console.0.join("\n");
         assert!(
             warnings.iter().all(|it| console.contains(it)) && !console.contains("no valid part"),

@@ -159,6 +159,8 @@ pub struct FakeDns {
     pub has_budget: bool,
     /// How many pods there were so far.
     pub made: usize,
+    /// The time of the last eviction, which counts as the creation time of every pod.
+    pub replaced: Option<time::OffsetDateTime>,
     /// The version of the ConfigMap.
     pub version: u64,
     /// Nodes without power, whose pods the API still shows as they were before.
@@ -195,6 +197,7 @@ impl FakeDns {
             sticks: false,
             has_budget: false,
             made: 2,
+            replaced: None,
             version: 1,
             dark: BTreeSet::new(),
             unled: 0,

@@ -8,6 +8,7 @@ use super::Fake;
 use super::cluster::{FakeDns, metadata};
 use crate::Host;
 use crate::api::dns::has_upstream;
+use crate::api::objects::Time;
 use crate::api::paths::{DNS_ENDPOINT_SLICES, DNS_PODS};
 use crate::kube::{Method, Request};
 
@@ -80,6 +81,7 @@ impl Fake {
                         let free = self.nodes(&dns).into_iter().find(|name| *name != node);
                         let next = free.filter(|_| !dns.sticks).unwrap_or(node);
                         dns.made += 1;
+                        dns.replaced = Some(crate::date(self));
                         dns.pods.push((format!("coredns-{}", dns.made), next));
                         Ok("{}".into())
                     }
@@ -105,7 +107,7 @@ impl Fake {
         let ready = trouble.is_none();
         let pod = |(name, node): &(String, String)| {
             json!({
-                "metadata": { "name": name, "uid": name },
+                "metadata": { "name": name, "uid": name, "creationTimestamp": dns.replaced.map(Time) },
                 "spec": {
                     "nodeName": node,
                     "affinity": { "podAntiAffinity": { "preferredDuringSchedulingIgnoredDuringExecution": [] } },

@@ -48,6 +48,9 @@ pub struct Status {
     pub steps: Vec<StepRecord>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<Failure>,
+    /// The boot phases that failed in the last run without stopping it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Failure>,
     /// The last [`MAX_HISTORY_ENTRIES`] events of all runs on this node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<Moment>,
@@ -172,11 +175,29 @@ pub enum StepState {
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Failure {
+    /// The ID of a step, or the name of a boot phase.
     pub step: String,
     pub cause: String,
     pub remedy: String,
     /// Whether the failure is transient, so that the unit retries automatically.
     pub retry: bool,
+}
+
+impl Failure {
+    /// The cause of a boot phase's failure, preceded by the phase's name.
+    pub fn in_phase(&self) -> String {
+        format!("phase {}: {}", self.step, self.cause)
+    }
+
+    /// Returns the phase's name from a text of [`Self::in_phase`].
+    pub fn phase_of(text: &str) -> Option<&str> {
+        Some(text.strip_prefix("phase ")?.split_once(": ")?.0)
+    }
+
+    /// Describes one of [`Status::warnings`] in one line.
+    pub fn as_warning(&self) -> String {
+        format!("warning: {} | remedy: {}", shown(&self.in_phase()), shown(&self.remedy))
+    }
 }
 
 /// The IDs of the steps that other code looks up in the status record.
@@ -232,6 +253,8 @@ impl Status {
         let runs = before.as_ref().map_or(0, |status| status.runs) + 1;
         let (joined, steps, history) =
             before.map(|status| (status.joined, status.steps, status.history)).unwrap_or_default();
+        let pending =
+            |step| StepRecord { state: StepState::Pending, at: None, seconds: None, detail: None, ..step };
         Self {
             version: VERSION,
             node,
@@ -245,8 +268,9 @@ impl Status {
             container: None,
             image: None,
             joined,
-            steps,
+            steps: steps.into_iter().map(pending).collect(),
             failure: None,
+            warnings: Vec::new(),
             history,
             vip: Vec::new(),
         }
@@ -258,6 +282,11 @@ impl Status {
         let completed = self.steps.iter().filter(|step| step.completed);
         !self.joined.is_empty()
             || completed.map(|step| step.id.as_str()).any(|id| matches!(id, step_id::INIT | step_id::JOIN))
+    }
+
+    /// The failure of the last run, if a boot phase has stopped that run before its steps.
+    pub fn phase_failure(&self) -> Option<&Failure> {
+        self.failure.as_ref().filter(|_| self.steps.iter().all(|step| step.state == StepState::Pending))
     }
 
     /// Appends an event to the history, and drops the oldest events beyond the limit.
@@ -310,8 +339,12 @@ impl fmt::Display for Status {
             }
             writeln!(f)?;
         }
+        for warning in &self.warnings {
+            writeln!(f, "{}", warning.as_warning())?;
+        }
         if let Some(failure) = &self.failure {
-            writeln!(f, "cause:  {}\nremedy: {}", failure.cause, failure.remedy)?;
+            let cause = self.phase_failure().map_or_else(|| failure.cause.clone(), Failure::in_phase);
+            writeln!(f, "cause:  {cause}\nremedy: {}", failure.remedy)?;
             writeln!(
                 f,
                 "{}",

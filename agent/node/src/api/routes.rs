@@ -10,11 +10,12 @@ use super::inspect::{config, containers, etcd, health, ledger, pod_tokens, servi
 use super::operations::{cancel, store};
 use super::{comparison, load_spec, logs, mask_of, metrics, settings, uploads};
 use crate::backup::previous_data;
+use crate::rollout::node::stage;
 use crate::system::certificates::list::{Entry, entries};
 use crate::system::config::trial::{self, Verdict};
 use crate::system::ledger::{peers, revoked};
 use crate::system::systemd::{self, Action};
-use crate::system::{files, update_files, update_source};
+use crate::system::{files, update_source};
 use crate::system::{status_record, vip_state};
 use host::Host;
 use host::error::StepError;
@@ -58,7 +59,7 @@ impl Backend for ThisNode {
             }
             Call::DiscardUpdate => files::remove(host, UPLOADED_UPDATE).map(accepted),
             Call::SelectFiles(offer) => {
-                Ok(Reply::Json(json!(update_files::to_upload(host, &load_spec(host)?, &offer)?)))
+                Ok(Reply::Json(json!(stage::select_upload(host, &load_spec(host)?, &offer)?)))
             }
             Call::Download { snapshot, file } => {
                 let path = snapshots::find(host, load_spec(host).ok().as_ref(), &snapshot)?.join(file);

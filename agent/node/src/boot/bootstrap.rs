@@ -1,18 +1,15 @@
 //! The last boot phase: plans and runs the bootstrap steps, and reports their result.
 
 use super::context::{Boot, Next, PhaseResult};
-use super::ledger;
-use crate::bootstrap::apply::apply;
+use super::{ledger, report};
+use crate::bootstrap::apply::apply_with_warnings;
 use crate::bootstrap::plan::plan;
 use crate::bootstrap::steps::Action;
 use crate::bootstrap::{banner, guestinfo};
-use crate::system::api::{as_kubelet, log_wait};
-use crate::system::console::Observer;
-use crate::system::{events, maintenance};
+use crate::system::events;
 use host::Host;
-use host::retry::{RetryPolicy, wait};
 use model::role::{NodeSpec, emulated};
-use model::status::{ConsoleLine, Event, Failure, State, Status, StepState, step_id};
+use model::status::{Failure, State, Status, StepState};
 
 pub(super) fn run(boot: &mut Boot<'_>) -> PhaseResult {
     let (host, facts) = (boot.host, boot.facts().clone());
@@ -34,13 +31,12 @@ pub(super) fn run(boot: &mut Boot<'_>) -> PhaseResult {
             boot.environment.start_link_probe(&vip_check.interface, vip_check.addresses());
         }
     }
-    let mut observer = UncordonWhenReady { observer: boot.environment, host, spec: &spec };
-    let status = apply(&spec, &facts, &steps, host, &mut observer);
+    let warnings = std::mem::take(&mut boot.warnings);
+    let status = apply_with_warnings(&spec, &facts, &steps, host, boot.environment, warnings);
     if status.state == State::Done {
         ledger::update_cluster(host, &spec);
     }
-    guestinfo::finished(host, &status);
-    banner::finished(host, &status);
+    report::publish(host, &status);
     report_to_cluster(host, &spec, &status);
     Ok(Next::Exit(status.exit_code()))
 }
@@ -59,33 +55,5 @@ fn report_to_cluster(host: &dyn Host, spec: &NodeSpec, status: &Status) {
             "Configured",
             &format!("the agent has run these steps: {}", changed.join(", ")),
         );
-    }
-}
-
-/// Prints the progress, and reverts the cordon of a requested reboot as soon as the Node is Ready. The later steps wait
-/// for cluster DNS, which may have no other node to run on.
-struct UncordonWhenReady<'a> {
-    observer: &'a mut dyn Observer,
-    host: &'a dyn Host,
-    spec: &'a NodeSpec,
-}
-
-impl Observer for UncordonWhenReady<'_> {
-    fn on_line(&mut self, line: &ConsoleLine) {
-        self.observer.on_line(line);
-        if line.step == step_id::READY && matches!(line.event, Event::Done { .. } | Event::Unchanged { .. }) {
-            uncordon(self.host, self.spec);
-        }
-    }
-}
-
-fn uncordon(host: &dyn Host, spec: &NodeSpec) {
-    let Ok(api) = as_kubelet(host, spec) else { return };
-    let attempt =
-        || maintenance::uncordon(&api, spec.name.as_str(), Some(&maintenance::boot_id(host))).into();
-    match wait(host, RetryPolicy::seconds(60), &mut log_wait, attempt, "") {
-        Ok(true) => events::record(host, spec, "Uncordoned", "uncordoned the node after its reboot"),
-        Ok(false) => {}
-        Err(error) => log::warn!("cannot check whether this node must be uncordoned: {error}"),
     }
 }

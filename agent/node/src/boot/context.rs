@@ -10,9 +10,10 @@ use crate::system::facts::Facts;
 use crate::system::systemd;
 use host::Host;
 use host::error::StepError;
-use model::error::{CliError, Exit};
+use model::error::Exit;
 use model::paths::ROLE_FILE;
 use model::role::NodeSpec;
+use model::status::Failure;
 
 /// What follows a phase that has not failed.
 pub enum Next {
@@ -20,7 +21,7 @@ pub enum Next {
     Exit(Exit),
 }
 
-pub type PhaseResult = Result<Next, CliError>;
+pub type PhaseResult = Result<Next, StepError>;
 
 /// The effects of the boot sequence that [`Host`] does not have, because they use netlink, threads or the console.
 pub trait Environment: Observer {
@@ -45,11 +46,13 @@ pub struct Boot<'a> {
     pub accepted: Option<NodeSpec>,
     pub facts: Option<Facts>,
     pub caught_up: CaughtUp,
+    /// The phases that have failed without stopping the boot.
+    pub warnings: Vec<Failure>,
 }
 
 impl Boot<'_> {
     pub fn spec(&self) -> &NodeSpec {
-        self.spec.as_ref().expect("load-role-file precedes this phase")
+        self.spec.as_ref().expect("role-file precedes this phase")
     }
 
     pub fn facts(&self) -> &Facts {
@@ -63,7 +66,7 @@ impl Boot<'_> {
 
     pub fn reboot_to_use(&mut self, what: &str) -> PhaseResult {
         self.environment.print(&format!("kindling: rebooting to use {what}"));
-        self.host.run(&systemd::reboot()).map_err(StepError::from)?;
+        self.host.run(&systemd::reboot())?;
         Ok(Next::Exit(Exit::Running))
     }
 }

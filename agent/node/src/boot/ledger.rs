@@ -1,11 +1,14 @@
 //! The boot phases that follow the ledger.
 
 use super::context::{Boot, Next, PhaseResult};
+use super::report;
 use crate::reconfigure::catch_up::{self, CaughtUp};
 use crate::rollout::state::client;
-use crate::system::identity;
+use crate::system::config::rejected;
+use crate::system::facts::Facts;
 use crate::system::ledger::revoked;
 use crate::system::reconcile::{Cause, reconcile};
+use crate::system::{identity, status_record};
 use host::Host;
 use host::api::admin_client::AdminClient;
 use host::api::revocations;
@@ -13,21 +16,37 @@ use host::error::StepError;
 use host::role_file::load_here;
 use model::role::{NodeSpec, emulated};
 
+pub const CATCH_UP: &str = "catch-up";
+
 pub(super) fn catch_up(boot: &mut Boot<'_>) -> PhaseResult {
     if boot.uses_seed() && identity::check(boot.host, boot.spec()).is_ok() {
         let spec = emulated::suit(boot.spec().clone(), boot.facts().emulated);
-        boot.caught_up = catch_up::run(boot.host, &spec, boot.facts()).map_err(|error| StepError {
-            cause: format!("cannot adopt the applied configuration: {error}"),
-            ..error
-        })?;
+        boot.caught_up = adopt(boot.host, &spec, boot.facts())?;
     }
     Ok(Next::Continue)
+}
+
+fn adopt(host: &dyn Host, spec: &NodeSpec, facts: &Facts) -> Result<CaughtUp, StepError> {
+    catch_up::run(host, spec, facts).map_err(|error| StepError {
+        cause: format!("cannot adopt the applied configuration: {error}"),
+        ..error
+    })
+}
+
+/// Repeats the phase [`CATCH_UP`] on a running node, and records or clears its warning. The caller must hold the node
+/// lock.
+pub fn catch_up_again(host: &dyn Host, spec: &NodeSpec, facts: &Facts) -> Result<CaughtUp, StepError> {
+    let result = adopt(host, spec, facts);
+    let warning =
+        result.as_ref().err().map(|error| report::masked(host, Some(spec), CATCH_UP, error.clone()));
+    warn("update the status record", status_record::set_warning(host, CATCH_UP, warning));
+    result
 }
 
 pub(super) fn reload_settings(boot: &mut Boot<'_>) -> PhaseResult {
     match boot.caught_up {
         CaughtUp::Unchanged => {}
-        CaughtUp::Changed => boot.spec = Some(load_here(boot.role_file, boot.host)?.0),
+        CaughtUp::Changed => boot.spec = Some(load_here(boot.role_file, boot.host).map_err(rejected)?.0),
         CaughtUp::NeedsReboot => return boot.reboot_to_use("the applied configuration"),
     }
     Ok(Next::Continue)

@@ -5,6 +5,7 @@ mod context;
 pub mod ledger;
 mod network;
 mod recovery;
+mod report;
 mod role_file;
 
 use std::path::Path;
@@ -14,7 +15,7 @@ use OnFailure::{Stop, Warn};
 pub use context::Environment;
 use context::{Boot, Next, PhaseResult};
 use host::Host;
-use model::error::{CliResult, Exit};
+use model::error::Exit;
 
 /// The boot sequence. The agent runs it at each boot, and again after a failure that a retry may fix.
 pub const PHASES: &[Phase] = &[
@@ -25,7 +26,7 @@ pub const PHASES: &[Phase] = &[
     Phase::new("complete-seed", Warn, role_file::complete_seed),
     Phase::new("keep-rotated-keys", Stop, role_file::keep_rotated_keys),
     Phase::new("keep-applied-settings", Stop, role_file::keep_applied_settings),
-    Phase::new("load-role-file", Stop, role_file::load),
+    Phase::new("role-file", Stop, role_file::load),
     Phase::new("sync-seed", Warn, role_file::sync_seed),
     Phase::new("delay-retry", Warn, recovery::delay_retry),
     Phase::new("identify-cluster", Warn, role_file::identify_cluster),
@@ -41,7 +42,7 @@ pub const PHASES: &[Phase] = &[
     // These phases need the network.
     Phase::new("wait-for-dhcp", Warn, network::wait_for_dhcp),
     Phase::new("gather-facts", Stop, network::gather_facts),
-    Phase::new("catch-up", Warn, ledger::catch_up),
+    Phase::new(ledger::CATCH_UP, Warn, ledger::catch_up),
     Phase::new("reload-settings", Stop, ledger::reload_settings),
     Phase::new("bootstrap", Stop, bootstrap::run),
 ];
@@ -60,29 +61,25 @@ impl Phase {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OnFailure {
-    /// The error is logged, and the next phase runs.
+    /// The error is reported as a warning, and the next phase runs.
     Warn,
-    /// The agent exits with the error. systemd restarts the agent if the error is transient.
+    /// The agent reports the error and exits. systemd restarts the agent if the error is transient.
     Stop,
 }
 
 /// Runs `phases`, which are [`PHASES`] or a prefix of it. The caller must hold the node lock.
-pub fn run(
-    phases: &[Phase],
-    host: &dyn Host,
-    environment: &mut dyn Environment,
-    role_file: &Path,
-) -> CliResult {
-    let caught_up = CaughtUp::Unchanged;
-    let mut boot = Boot { host, environment, role_file, spec: None, accepted: None, facts: None, caught_up };
+pub fn run(phases: &[Phase], host: &dyn Host, environment: &mut dyn Environment, role_file: &Path) -> Exit {
+    let (caught_up, warnings) = (CaughtUp::Unchanged, Vec::new());
+    let mut boot =
+        Boot { host, environment, role_file, spec: None, accepted: None, facts: None, caught_up, warnings };
     for phase in phases {
         log::debug!("boot phase {}", phase.name);
         match ((phase.run)(&mut boot), phase.on_failure) {
             (Ok(Next::Continue), _) => {}
-            (Ok(Next::Exit(exit)), _) => return Ok(exit),
-            (Err(error), Warn) => log::warn!("{}", error.cause()),
-            (Err(error), Stop) => return Err(error),
+            (Ok(Next::Exit(exit)), _) => return exit,
+            (Err(error), Warn) => report::warn(&mut boot, phase.name, error),
+            (Err(error), Stop) => return report::stop(&mut boot, phase.name, error),
         }
     }
-    Ok(Exit::Done)
+    Exit::Done
 }

@@ -18,7 +18,10 @@ pub(super) fn start_peer_server(boot: &mut Boot<'_>) -> PhaseResult {
             let cause = format!(
                 "cannot start the peer server on port {PEER_SERVER_PORT}: {error}. Other nodes query that server to check whether this node already belongs to a cluster"
             );
-            StepError::transient(cause, "")
+            let remedy = format!(
+                "run `kindling node network NODE` to find what uses port {PEER_SERVER_PORT}, and remove it"
+            );
+            StepError::transient(cause, remedy)
         })?;
     }
     Ok(Next::Continue)

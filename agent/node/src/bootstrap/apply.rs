@@ -3,7 +3,6 @@
 //! The status file is written to disk before and after each step that makes a change.
 
 use std::cell::RefCell;
-use std::path::Path;
 use std::time::Duration;
 
 use super::joined;
@@ -11,10 +10,9 @@ use super::reconcile::{CheckResult, Context};
 use super::steps::Step;
 use crate::system::console::Observer;
 use crate::system::facts::Facts;
-use crate::system::status_record::load;
+use crate::system::status_record::{load, save};
 use host::Host;
 use host::error::StepError;
-use model::paths::STATUS_FILE;
 use model::role::types::RoleName;
 use model::role::{Mask, NodeSpec};
 use model::status::{ConsoleLine, Event, Failure, Moment, State, Status, StepRecord, StepState, step_id};
@@ -36,6 +34,18 @@ pub fn apply(
     host: &dyn Host,
     observer: &mut dyn Observer,
 ) -> Status {
+    apply_with_warnings(spec, facts, steps, host, observer, Vec::new())
+}
+
+/// Like [`apply`], and also records the `warnings` of the boot phases that preceded the steps.
+pub fn apply_with_warnings(
+    spec: &NodeSpec,
+    facts: &Facts,
+    steps: &[Step],
+    host: &dyn Host,
+    observer: &mut dyn Observer,
+    warnings: Vec<Failure>,
+) -> Status {
     let (node, role) = (spec.name.to_string(), spec.role_name().to_string());
     let (before, unreadable) = match load(host) {
         Ok(before) => (before, None),
@@ -43,6 +53,7 @@ pub fn apply(
     };
     let was_worker = before.as_ref().is_some_and(|before| before.role == RoleName::Worker.to_string());
     let mut status = Status::begin(before, node, role, host.wall_clock());
+    status.warnings = warnings;
     status.container = facts.container.clone();
     status.image = facts.image.clone();
     status.steps = steps.iter().map(|step| record(step, &status, was_worker)).collect();
@@ -101,10 +112,7 @@ impl Run<'_> {
     fn save(&mut self) -> Result<(), StepError> {
         self.status.seconds = self.elapsed();
         (self.status.cpu_seconds, self.status.memory_mb) = self.host.usage();
-        let text =
-            serde_json::to_string_pretty(&self.status).expect("the node status should serialize to JSON");
-        let path = Path::new(STATUS_FILE);
-        self.host.write(path, text.as_bytes(), 0o644).map_err(|error| StepError::file("write", path, &error))
+        save(self.host, &self.status)
     }
 
     fn line(&self, n: usize, event: Event) -> ConsoleLine {

@@ -32,6 +32,8 @@ pub fn finished(host: &dyn Host, status: &Status) {
         (None, State::Done) => "up".to_owned(),
         (None, _) => RUNNING.to_owned(),
     };
+    let state =
+        status.warnings.iter().fold(state, |text, warning| format!("{text}\n  {}", warning.as_warning()));
     show(host, &format!("{}{role}: {state}", status.node), status.image.as_ref());
 }
 

@@ -68,8 +68,8 @@ fn report_status(host: &dyn Host, text: &str) {
     }
 }
 
-/// Formats the bootstrap status as one line. For a failure, the line includes the step, cause and remedy. A [`Status`]
-/// contains no secrets, so the line is safe to publish.
+/// Formats the bootstrap status as one line. For a failure or a warning, the line includes the step, cause and remedy.
+/// A [`Status`] contains no secrets, so the line is safe to publish.
 fn summary(status: &Status) -> String {
     let text = match (&status.failure, status.state) {
         (Some(failure), _) => {
@@ -85,6 +85,7 @@ fn summary(status: &Status) -> String {
         (None, State::Running) => "running".into(),
         (None, State::Failed) => "failed".into(),
     };
+    let text = status.warnings.iter().fold(text, |text, warning| format!("{text}; {}", warning.as_warning()));
     // VMware may reject the whole message if it has control characters or is truncated inside a UTF-8 character.
     let mut short: String = text.chars().filter(|c| !c.is_control()).collect();
     if short.len() > MAX_STATUS_BYTES {

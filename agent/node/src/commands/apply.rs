@@ -38,7 +38,7 @@ pub fn run(role_file: &Path) -> CliResult {
     let mut process = Process { host: &host, lines: Lines::new() };
     let _lock = lock("apply")?;
     kernel::record_missing_features(&host);
-    boot::run(PHASES, &host, &mut process, role_file)
+    Ok(boot::run(PHASES, &host, &mut process, role_file))
 }
 
 struct Process<'a> {

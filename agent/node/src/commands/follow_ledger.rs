@@ -4,15 +4,15 @@
 
 use super::support::lock;
 use crate::backup::pod_network;
-use crate::boot::ledger::{update_cluster, warn};
-use crate::reconfigure::catch_up::{self, CaughtUp, is_behind};
+use crate::boot::ledger::{CATCH_UP, catch_up_again, update_cluster, warn};
+use crate::reconfigure::catch_up::{CaughtUp, is_behind};
 use crate::system::api::{api_error, as_kubelet};
 use crate::system::certificates::list::{Entry, invalid};
 use crate::system::cluster_dns;
 use crate::system::facts::{Facts, facts_error};
-use crate::system::image;
 use crate::system::ledger::{rollouts, store};
 use crate::system::systemd::{self, Action};
+use crate::system::{image, status_record};
 use host::api::read::Reader;
 use host::api::upgrade::UpgradeState;
 use host::error::StepError;
@@ -41,15 +41,17 @@ pub fn while_idle(host: &dyn Host, spec: &NodeSpec, last: Option<&UpgradeState>)
         warn("adopt the applied configuration", catch_up_if_behind(host, spec));
     }
     warn("restore the Node's labels", label_again(host, spec));
-    warn("spread the CoreDNS pods", cluster_dns::spread_after_bootstrap(host, spec));
+    warn("spread the CoreDNS pods", cluster_dns::spread_to_new_nodes(host, spec));
 }
 
 fn catch_up_if_behind(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
-    if !is_behind(&store::load(host)?) {
+    let has_failed =
+        status_record::load(host)?.is_some_and(|it| it.warnings.iter().any(|it| it.step == CATCH_UP));
+    if !has_failed && !is_behind(&store::load(host)?) {
         return Ok(());
     }
     let Ok(lock) = lock("apply") else { return Ok(()) };
-    let result = catch_up::run(host, spec, &Facts::gather(spec, host).map_err(facts_error)?)?;
+    let result = catch_up_again(host, spec, &Facts::gather(spec, host).map_err(facts_error)?)?;
     drop(lock);
     let command = match result {
         CaughtUp::Unchanged => return Ok(()),

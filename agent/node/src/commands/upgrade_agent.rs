@@ -6,7 +6,7 @@ use super::follow_ledger;
 use super::restore::recover_after_restore;
 use super::support::{load_spec, lock};
 use crate::rollout::coordinator::Coordinator;
-use crate::rollout::node::{NodeUpgrader, host_report};
+use crate::rollout::node::{NodeUpgrader, host_report, stage};
 use crate::rollout::state::{POLL_INTERVAL, sleep_until_woken, upgrade_state, wait_for_start};
 use crate::system::control_planes;
 use crate::system::dhcp;
@@ -23,10 +23,10 @@ use host::linux::Linux;
 use host::{Host, exists};
 use model::error::{CliResult, Diagnostic, Exit};
 use model::file_spec::FileSpec;
-use model::paths::{KUBELET_CONF, ROLE_FILE, STAGED, UPGRADE_PHASE, unit};
+use model::paths::{KUBELET_CONF, ROLE_FILE, UPGRADE_PHASE, unit};
 use model::ports::UPGRADE;
 use model::role::{NodeSpec, Role};
-use model::upgrade::{Phase, Plan, State};
+use model::upgrade::Phase;
 
 /// How long the upgrade agent waits before it exits. On a control plane node, a background thread coordinates the
 /// upgrade. That thread needs this time to release its Lease, and to notify load balancers and external etcd nodes that
@@ -84,12 +84,7 @@ pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
         }
         last => {
             follow_ledger::while_idle(&host, &spec, last.as_ref());
-            // After an abort, removing the staged kernel is enough: the boot loader has no entry for the staged image.
-            // A rollback stages nothing.
-            let stages = |plan: &Plan| plan.work.has_image() && !plan.is_rollback;
-            if last.is_some_and(|last| last.state() == State::Aborted && stages(&last.upgrade_spec.plan)) {
-                files::remove(&host, STAGED)?;
-            }
+            stage::discard_if_aborted(&host, last.as_ref())?;
             let has_started =
                 should_wait && !matches!(spec.role, Role::Worker(_)) && wait_for_start(&host, &spec);
             // Repeat the checks above, because the node may have changed during the wait.

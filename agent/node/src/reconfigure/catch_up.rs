@@ -113,7 +113,7 @@ fn change_node(
     )?;
     if let Some(change) = planned.comparison.changes.iter().find(|it| it.class == Class::NotPossible) {
         return Err(StepError::permanent(
-            format!("this node cannot adopt the applied configuration: {change}"),
+            change.to_string(),
             "run `kindling render --node NODE`, and boot the node with a new disk and the new seed",
         ));
     }

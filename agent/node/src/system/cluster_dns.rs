@@ -1,5 +1,6 @@
 //! Keeps the CoreDNS pods on different nodes.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::api::api_error;
@@ -7,6 +8,7 @@ use host::Host;
 use host::api::admin_client::AdminClient;
 use host::api::dns;
 use host::api::dns::{Answers, Spread, spread};
+use host::api::objects::{Pod, Time};
 use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
 use host::api::write::Writer;
@@ -103,16 +105,24 @@ pub fn rebalance(spec: &NodeSpec, client: &AdminClient<'_>) {
     log::info!("cluster DNS: {outcome}");
 }
 
-/// While this control plane node is new, each call evicts one CoreDNS pod if all run on one node. Its bootstrap cannot
-/// always spread them, because it waits neither for workers nor for an operator's own pod network.
-pub fn spread_after_bootstrap(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
-    const PERIOD: time::Duration = time::Duration::minutes(15);
+/// Evicts one CoreDNS pod if all run on one node, and another node has become Ready since the last one was created. A
+/// bootstrap cannot always spread them, because it waits neither for workers nor for an operator's own pod network.
+///
+/// The replacement is newer than that node's readiness, so no further eviction follows if it lands on the same node.
+pub fn spread_to_new_nodes(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let Some(role) = spec.control_plane().filter(|_| !spec.adopted) else { return Ok(()) };
     let client = AdminClient::own_first(host, spec, role)?;
-    let created = client.node(spec.name.as_str()).map_err(api_error)?.metadata.creation_timestamp;
-    if created.is_some_and(|it| host::date(host) - it.0 < PERIOD)
-        && let (_, Spread::Together { pod, uid, .. }) = evaluate_spread(&client).map_err(api_error)?
-    {
+    let answers = Answers::ask(&client).map_err(api_error)?;
+    // This runs every minute, and the list of Nodes can be large.
+    if BTreeSet::from_iter(answers.pods().filter_map(Pod::node)).len() != 1 {
+        return Ok(());
+    }
+    let newest_pod = answers.pods().filter_map(|pod| pod.metadata.creation_timestamp).max();
+    let mut nodes = client.nodes().map_err(api_error)?;
+    // A kubelet whose clock is ahead must not make its Node look new again and again.
+    let is_new = |since: Time| Some(since) >= newest_pod && since.0 <= host::date(host);
+    nodes.retain(|node| node.condition("Ready").and_then(|it| it.since).is_some_and(is_new));
+    if let Spread::Together { pod, uid, .. } = spread(&answers, &nodes) {
         client.evict(KUBE_SYSTEM, &pod, &uid).map_err(api_error)?;
     }
     Ok(())

@@ -1,6 +1,7 @@
 //! Cordons a node until its next boot. The node uncordons itself, so this also works if the workstation is gone by then.
 
 use host::api::objects::{Node, Patch};
+use host::api::read::Reader;
 use host::api::write::Writer;
 use host::kube::KubeError;
 use host::{Host, readable_text};
@@ -22,11 +23,16 @@ pub fn cordon(api: &impl Writer, node: &Node, boot_id: &str) -> Result<(), KubeE
 
 /// Reverts [`cordon`], unless it happened in the boot `current_boot`. Returns whether the Node was changed.
 pub fn uncordon(api: &impl Writer, name: &str, current_boot: Option<&str>) -> Result<bool, KubeError> {
-    let marked = api.find_node(name)?.and_then(|mut node| node.metadata.annotations.remove(CORDONED_IN_BOOT));
-    if marked.is_none() || marked.as_deref() == current_boot {
+    if !needs_uncordon(api, name, current_boot)? {
         return Ok(false);
     }
     api.patch_node(name, &patch(None)).map(|()| true)
+}
+
+/// Whether [`uncordon`] would change the Node.
+pub fn needs_uncordon(api: &impl Reader, name: &str, current_boot: Option<&str>) -> Result<bool, KubeError> {
+    let marked = api.find_node(name)?.and_then(|mut node| node.metadata.annotations.remove(CORDONED_IN_BOOT));
+    Ok(marked.is_some() && marked.as_deref() != current_boot)
 }
 
 fn patch(boot_id: Option<&str>) -> Patch {

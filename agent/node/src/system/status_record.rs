@@ -1,11 +1,12 @@
-//! Reads the status file, in which previous runs of the agent recorded the progress of each bootstrap step.
+//! Reads and writes the status file, in which the agent records the progress of each bootstrap step.
 
 use std::path::Path;
 
 use host::Host;
 use host::error::StepError;
+use model::node_api::views::{Fault, FaultKind};
 use model::paths::STATUS_FILE;
-use model::status::{RecordError, Status};
+use model::status::{Failure, RecordError, Status};
 
 /// Returns the bootstrap status that previous runs of the agent saved on this node, or `None` before the first run.
 ///
@@ -23,4 +24,44 @@ pub fn load(host: &dyn Host) -> Result<Option<Status>, StepError> {
         };
         StepError::permanent(format!("cannot load the status record {STATUS_FILE}: {error}"), remedy)
     })
+}
+
+pub fn save(host: &dyn Host, status: &Status) -> Result<(), StepError> {
+    let text = serde_json::to_string_pretty(status).expect("the node status should serialize to JSON");
+    let path = Path::new(STATUS_FILE);
+    host.write(path, text.as_bytes(), 0o644).map_err(|error| StepError::file("write", path, &error))
+}
+
+/// Replaces the warning of a boot phase whose work was repeated after the boot. The caller must hold the node lock.
+pub fn set_warning(host: &dyn Host, phase: &str, warning: Option<Failure>) -> Result<(), StepError> {
+    let Some(mut status) = load(host)? else { return Ok(()) };
+    if status.warnings.iter().find(|it| it.step == phase) == warning.as_ref() {
+        return Ok(());
+    }
+    status.warnings.retain(|it| it.step != phase);
+    status.warnings.extend(warning);
+    save(host, &status)
+}
+
+/// Returns the faults and the warnings in `record`. A boot phase that failed without stopping the boot is a fault only if no retry
+/// can fix it.
+pub fn problems(record: &Status) -> (Vec<Fault>, Vec<Fault>) {
+    let fault = |it: &Failure| Fault {
+        kind: FaultKind::Step,
+        name: it.step.clone(),
+        cause: it.cause.clone(),
+        remedy: it.remedy.clone(),
+    };
+    let (mut faults, mut warnings) = (Vec::from_iter(record.failure.iter().map(fault)), Vec::new());
+    let is_repeated =
+        |it: &Failure| record.failure.as_ref().is_some_and(|last| last.cause.contains(&it.cause));
+    for warning in record.warnings.iter().filter(|it| !is_repeated(it)) {
+        let remedy = format!(
+            "{}. To repeat this phase, run `kindling node restart kindling {}`",
+            warning.remedy, record.node
+        );
+        let list = if warning.retry { &mut warnings } else { &mut faults };
+        list.push(Fault { remedy, ..fault(warning) });
+    }
+    (faults, warnings)
 }

@@ -97,9 +97,9 @@ fn recovers(nodes: &[&str], cut: Cut, ends: &[Unsynced]) {
         for n in sweep::points((node, cut)) {
             let dead = machine(node);
             dead.cut_power_at(n, cut);
-            let exit = Agent::on(&dead).run().ok();
+            let exit = Agent::on(&dead).run();
             if !dead.was_cut() {
-                assert_eq!(exit, Some(Exit::Done), "{node}");
+                assert_eq!(exit, Exit::Done, "{node}");
                 assert!(n > 20, "{node}: only {n} effects");
                 break;
             }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
+use crate::boot::{on_vmware, shown_failure, start_agent_told};
 use crate::ledger::{id, key};
 use crate::random::Random;
 use host::api::admin_client::AdminClient;
@@ -16,9 +17,11 @@ use model::ledger::history::{Entry, Kind, Origin, Outcome};
 use model::ledger::{Grant, Ledger, OperatorRecord};
 use model::paths::API_SERVER_MANIFEST;
 use model::role::encryption::Encryption;
+use node::boot::ledger::catch_up_again;
 use node::reconfigure::catch_up::{self, CaughtUp};
 use node::system::ledger::{settings, store};
 use node::system::reconcile::{Cause, reconcile};
+use node::system::status_record;
 use workstation::client::ledger::adopt;
 
 const ENCRYPTED: &str = "security.encrypt_secrets = true";
@@ -172,6 +175,36 @@ fn node_that_missed_a_rollout_adopts_its_settings_once() {
     assert_eq!([run(), run()], [CaughtUp::Changed, CaughtUp::Unchanged]);
     assert!(node.host.text(API_SERVER_MANIFEST).unwrap().contains("--event-ttl=2h"));
     assert_eq!(node.compare(CHANGE).changes, []);
+}
+
+#[test]
+fn settings_that_a_node_cannot_adopt_are_reported_until_it_can() {
+    let Some(node) = Running::new("cp1", "") else { return };
+    on_vmware(&node.host);
+    node.confirm_elsewhere("image_repository = 'registry.test'", NodeEdit::default());
+    let (_, console) = start_agent_told(&node.host);
+    let failure = shown_failure(&node.host, &console, "catch-up");
+    assert!(
+        !failure.retry && failure.cause.contains("image_repository") && failure.remedy.contains("new disk")
+    );
+
+    let warnings_after_retry = || {
+        let _ = catch_up_again(&node.host, &node.spec(), &node.facts());
+        status_record::load(&node.host).unwrap().unwrap().warnings
+    };
+    assert_eq!(warnings_after_retry(), [failure]);
+    node.confirm_elsewhere("", NodeEdit::default());
+    assert_eq!(warnings_after_retry(), []);
+}
+
+#[test]
+fn failed_reboot_into_the_applied_settings_is_reported() {
+    let Some(node) = Running::new("cp1", "") else { return };
+    on_vmware(&node.host);
+    node.confirm_elsewhere("kubelet.topologyManagerPolicy = 'best-effort'", NodeEdit::default());
+    node.host.hangs.replace(Some("systemctl".into()));
+    let (_, console) = start_agent_told(&node.host);
+    assert!(shown_failure(&node.host, &console, "reload-settings").cause.contains("systemctl reboot"));
 }
 
 #[test]

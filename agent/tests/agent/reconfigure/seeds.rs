@@ -12,7 +12,7 @@ fn boot_with_seed(node: &Running, edit: &str, id: &str) -> bool {
     node.host.put(ROLE_FILE, &node.render(edit).0.to_toml());
     node.host.put(SEED_ID, id);
     node.boot();
-    let reboots = Agent::on(&node.host).run_until("load-role-file").unwrap() == Exit::Running;
+    let reboots = Agent::on(&node.host).run_until("role-file") == Exit::Running;
     assert!(current_role(&node.host).unwrap().token.is_some(), "the seed's token must be kept");
     assert_eq!(crate::boot::start_agent(&node.host).state, State::Done);
     reboots

@@ -242,6 +242,23 @@ fn failed_staging_of_another_image_discards_the_staged_one() {
 }
 
 #[test]
+fn node_asks_for_an_upload_if_an_abort_discards_its_staged_image() {
+    for (desired_state, is_kept) in [(DesiredState::Run, true), (DesiredState::Abort, false)] {
+        let (host, spec) = (node("w1"), spec("w1@v1.36.3"));
+        give(&host, Task::Stage);
+        follow(&host, "w1", &upgrade_spec());
+        let mut data = stored(&UpgradeSpec { desired_state, ..upgrade_spec() });
+        let done = upgrade::set_status(model::upgrade::Phase::Done, "").data;
+        data.extend(done.into_iter().filter_map(|(key, value)| Some((key, value?))));
+        host.cluster.borrow_mut().upgrade = Some(data);
+        let files = vec![format!("kindling_{NEW}.efi")];
+        let offer = Offer { image: NEW.into(), files, archives: None, etcd: None };
+        let wanted = node::rollout::node::stage::select_upload(&host, &spec, &offer).unwrap();
+        assert_eq!((wanted.is_empty(), update_files::is_staged(&host, NEW).unwrap()), (is_kept, is_kept));
+    }
+}
+
+#[test]
 fn killed_import_loses_its_lease_and_other_leases_stay() {
     let host = node("w1");
     let lease =

@@ -99,9 +99,10 @@ impl Run {
             MomentKind::Done | MomentKind::Unchanged => self.outcome = Outcome::Done,
             MomentKind::Failed => {
                 self.outcome = Outcome::Failed;
-                // No step failed, so the role file is wrong.
+                // No step failed, so a boot phase did. Release 0.5.0 reports only a wrong role file in this way.
                 if self.spans.iter().all(|s| s.outcome != Outcome::Failed) {
-                    let mut span = Span::open("role-file", self.started);
+                    let phase = moment.text.as_deref().and_then(model::status::Failure::phase_of);
+                    let mut span = Span::open(phase.unwrap_or("role-file"), self.started);
                     span.close(now, Outcome::Failed);
                     (span.cause, span.remedy) = (moment.text.clone(), moment.remedy.clone());
                     self.spans.push(span);
@@ -198,6 +199,13 @@ mod tests {
         moments[2].at += 3600.0;
         let runs = runs(&moments, true);
         assert_eq!((runs[0].started, runs[0].ended), (4610.0, 4614.0));
+    }
+
+    #[test]
+    fn failed_boot_phase_keeps_its_name() {
+        let text = Some("phase check-fence: this node is fenced: why".into());
+        let runs = runs(&[Moment { text, ..moment(1, 5.0, 0, MomentKind::Failed, None) }], true);
+        assert_eq!(runs[0].spans[0].step, "check-fence");
     }
 
     #[test]

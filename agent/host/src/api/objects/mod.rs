@@ -125,6 +125,8 @@ pub struct Condition {
     pub message: Option<String>,
     #[serde(default, rename = "lastHeartbeatTime")]
     pub heartbeat: Option<Time>,
+    #[serde(default, rename = "lastTransitionTime")]
+    pub since: Option<Time>,
 }
 
 /// The condition of this type.

@@ -1,13 +1,14 @@
 //! Waits until the node is ready for its role.
 //!
-//! - A Kubernetes node is ready when its Node object is Ready.
+//! - A Kubernetes node is ready when its Node object is Ready. The step then reverts the cordon of a requested reboot,
+//!   because the later steps wait for cluster DNS, which may have no other node to run on.
 //! - An external etcd node is ready when etcd is healthy.
 //! - A load balancer is ready when its services are running.
 
 use crate::bootstrap::etcd::health::Healthy;
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::api::{API_SERVER_DOWN_REMEDY, ENDPOINT_UNREACHABLE_REMEDY, as_kubelet};
-use crate::system::systemd;
+use crate::system::{events, maintenance, systemd};
 use host::api::objects::{Lease, Node, PRESSURES, Pod};
 use host::api::paths::KUBE_SYSTEM;
 use host::api::read::Reader;
@@ -62,11 +63,39 @@ impl Ready {
             Self::Node { name, network_addon } => node_state(cx.host, cx.spec, name, *network_addon),
         }
     }
+
+    fn may_be_cordoned(&self, cx: &Context<'_>) -> bool {
+        let (Self::Node { name, .. }, Ok(api)) = (self, as_kubelet(cx.host, cx.spec)) else { return false };
+        let boot_id = maintenance::boot_id(cx.host);
+        !matches!(maintenance::needs_uncordon(&api, name.as_str(), Some(&boot_id)), Ok(false))
+    }
+}
+
+/// Returns a warning after a failure. An error would roll back a good image if a webhook rejects changes to Nodes.
+fn uncordon(cx: &mut Context<'_>) -> Option<String> {
+    let (host, spec) = (cx.host, cx.spec);
+    let api = as_kubelet(host, spec).ok()?;
+    let attempt =
+        || maintenance::uncordon(&api, spec.name.as_str(), Some(&maintenance::boot_id(host))).into();
+    match wait(host, RetryPolicy::seconds(60), cx.waiting, attempt, "") {
+        Ok(true) => events::record(host, spec, "Uncordoned", "uncordoned the node after its reboot"),
+        Ok(false) => {}
+        Err(error) => {
+            return Some(format!(
+                "warning: cannot uncordon the Node: {error}; run `kubectl uncordon {}`",
+                spec.name
+            ));
+        }
+    }
+    None
 }
 
 impl Reconcile for Ready {
     fn check(&self, cx: &mut Context<'_>) -> Result<CheckResult, StepError> {
         Ok(match self.state(cx) {
+            Attempt::Ready(_) if self.may_be_cordoned(cx) => {
+                CheckResult::Differs("the Node is cordoned for a reboot".into())
+            }
             Attempt::Ready(remark) => CheckResult::Matches(remark),
             Attempt::NotYet(reason) | Attempt::Silent(reason) => CheckResult::Differs(reason.text),
             Attempt::Never(error) => return Err(error),
@@ -76,7 +105,7 @@ impl Reconcile for Ready {
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
         let (host, spec, completed, interrupted) = (cx.host, cx.spec, cx.completed, cx.interrupted);
         let (mut waiting, mut working) = (|_: &str| {}, |_: &str| {});
-        wait(
+        let remark = wait(
             host,
             match self {
                 // The external etcd nodes may be powered on much later than this node.
@@ -92,7 +121,8 @@ impl Reconcile for Ready {
             },
             // This default remedy is for kubelet problems. Other failures supply their own remedy.
             "check the Node's conditions with `kubectl describe node`. To read the kubelet's log, run `kindling node logs NODE --unit kubelet`",
-        )
+        )?;
+        Ok(if matches!(self, Self::Node { .. }) { uncordon(cx).or(remark) } else { remark })
     }
 
     fn only_waits(&self) -> bool {

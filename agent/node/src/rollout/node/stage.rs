@@ -12,12 +12,14 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::etcd_service;
+use crate::rollout::state::upgrade_state;
 use crate::system::api::log_wait;
 use crate::system::disk_space::{EVICTION_FREE_PERCENT, Space};
 use crate::system::runtime::uses_containerd_store;
 use crate::system::slots::{publisher, slot_disk};
 use crate::system::writeback::Writeback;
 use crate::system::{files, images, update_files, update_source};
+use host::api::upgrade::UpgradeState;
 use host::download::FILE_SCHEME;
 use host::error::StepError;
 use host::retry::{Attempt, RetryPolicy, wait};
@@ -26,7 +28,7 @@ use model::paths::{ARCHIVES, FETCHED, STAGED, UNPACKED, UPLOADED_UPDATE};
 use model::role::NodeSpec;
 use model::role::types::RuntimeName;
 use model::update::{ARCHIVE_LIST_SUFFIX, Archive, ArchiveList, BUNDLE_SUFFIX, Offer};
-use model::upgrade::{Plan, Source};
+use model::upgrade::{Plan, Source, State};
 
 const SUMS: &str = "SHA256SUMS";
 /// How long a failed download is retried.
@@ -63,6 +65,25 @@ pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
         files::remove(host, UPLOADED_UPDATE)?;
     }
     staged.and(clear(host, plan))
+}
+
+/// Discards the staged image if `last`, the most recent rollout, has staged it and was aborted.
+pub fn discard_if_aborted(host: &dyn Host, last: Option<&UpgradeState>) -> Result<(), StepError> {
+    let stages = |plan: &Plan| plan.work.has_image() && !plan.is_rollback;
+    if last.is_some_and(|last| last.state() == State::Aborted && stages(&last.upgrade_spec.plan)) {
+        // Removing the staged kernel is enough: the boot loader has no entry for the staged image.
+        files::remove(host, STAGED)?;
+    }
+    Ok(())
+}
+
+/// Returns the names of the files that a workstation must upload. The upgrade agent may notice an abort only after the
+/// upload, so the image that it would then discard is discarded first.
+pub fn select_upload(host: &dyn Host, spec: &NodeSpec, offer: &Offer) -> Result<Vec<String>, StepError> {
+    if update_files::is_staged(host, &offer.image)? {
+        discard_if_aborted(host, upgrade_state(host, spec).as_ref())?;
+    }
+    update_files::to_upload(host, spec, offer)
 }
 
 /// Imports the container images of the staged image again if they have been deleted. With Docker, the kubelet does not see
