@@ -23,7 +23,7 @@ pub fn draining(pods: &[Value], volumes: &[&str]) -> Fake {
     host.cluster_is_up.set(true);
     let since = host.wall_clock();
     let assignment = Assignment::new("a", 1, Task::Drain, since).signed("cp2", administrator()).unwrap();
-    let report = Report { plan: "a".into(), attempt: 1, done: Done::Kubeadm, failed: None };
+    let report = Report { plan: "a".into(), attempt: 1, done: Done::Kubeadm, failed: None, check: None };
     let drained = json!({
         "metadata": {
             "name": "cp2",

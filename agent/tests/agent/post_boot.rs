@@ -6,7 +6,7 @@ use host::Host;
 use host::api::admin_client::AdminClient;
 use host::api::{lease, paths};
 use host::fake::Fake;
-use model::upgrade::{ASSIGNMENT, Assignment, Baseline, Done, REPORT, Report, Task, UpgradeSpec};
+use model::upgrade::{ASSIGNMENT, Assignment, Baseline, Check, Done, REPORT, Report, Task, UpgradeSpec};
 use node::rollout::coordinator::{Coordinator, Progress};
 use serde_json::{Value, json};
 
@@ -31,7 +31,7 @@ fn with_baseline(host: &Fake, task: Task) -> Assignment {
 fn cluster(upgrade_spec: &UpgradeSpec, image: &str, task: Option<Task>) -> Fake {
     let host = node("cp1");
     host.cluster_is_up.set(true);
-    let report = Report { plan: "a".into(), attempt: 1, done: Done::Staged, failed: None };
+    let report = Report { plan: "a".into(), attempt: 1, done: Done::Staged, failed: None, check: None };
     let assignment = task.map(|task| with_baseline(&host, task));
     let annotations = json!({ ASSIGNMENT: json!(assignment).to_string(), REPORT: json!(report).to_string() });
     let ready = json!([{ "type": "Ready", "status": "True" }]);
@@ -111,6 +111,31 @@ fn node_is_reverted_if_a_daemon_set_fails_or_restarts_or_the_probe_fails() {
         let (seconds, assignment) = next_assignment(&host, |seconds| fault(&host, seconds));
         assert_eq!((seconds, assignment.unwrap().task), (600, Task::Revert), "{cause}");
         assert!(upgrade_data(&host, "stopping").contains(cause), "{}", upgrade_data(&host, "stopping"));
+    }
+}
+
+#[test]
+fn node_is_released_only_once_it_reports_no_new_fault() {
+    let new = |names: &[&str]| Check::NewFaults(names.iter().map(|it| (*it).to_owned()).collect());
+    const DISK: &str = "/data (disk-unavailable)";
+    // The node reports the first result for a minute, and then the second.
+    for (first, then, expected) in [
+        (Check::Pending, new(&[]), (60, None)),
+        (new(&[DISK]), new(&[]), (60, None)),
+        (Check::Pending, new(&[DISK]), (600, Some(Task::Revert))),
+        // The new image has an agent that does not compare its faults.
+        (Check::Pending, Check::Pending, (120, None)),
+    ] {
+        let host = cluster(&upgrade_spec(), NEW, Some(Task::Boot));
+        let (seconds, assignment) = next_assignment(&host, |seconds| {
+            let check = Some(if seconds < 60 { first.clone() } else { then.clone() });
+            let report = Report { plan: "a".into(), attempt: 1, done: Done::Staged, failed: None, check };
+            let mut cluster = host.cluster.borrow_mut();
+            let worker = &mut cluster.answers.get_mut("/api/v1/nodes").unwrap()["items"][1];
+            worker["metadata"]["annotations"][REPORT] = json!(report).to_string().into();
+        });
+        assert_eq!((seconds, assignment.map(|it| it.task)), expected);
+        assert_eq!(upgrade_data(&host, "stopping").contains(DISK), expected.1.is_some());
     }
 }
 

@@ -14,7 +14,13 @@ fn rolled_back(is_cordoned: bool, cordoned_before: bool) -> Fake {
     let host = draining(&[], &[]);
     let assignment = Assignment { cordoned_before, ..Assignment::new("a", 1, Task::Boot, host.wall_clock()) };
     let assignment = assignment.signed("cp2", administrator()).unwrap();
-    let report = Report { plan: "a".into(), attempt: 1, done: Done::Kubeadm, failed: Some("panic".into()) };
+    let report = Report {
+        plan: "a".into(),
+        attempt: 1,
+        done: Done::Kubeadm,
+        failed: Some("panic".into()),
+        check: None,
+    };
     let mut cluster = host.cluster.borrow_mut();
     cluster.is_cordoned = is_cordoned;
     let node = &mut cluster.answers.get_mut("/api/v1/nodes").unwrap()["items"][0];

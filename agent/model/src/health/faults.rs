@@ -67,6 +67,24 @@ pub fn alarm_remedy(alarms: &[String]) -> &'static str {
     if alarms.iter().all(|it| it.contains("NOSPACE")) { NOSPACE_REMEDY } else { CORRUPT_REMEDY }
 }
 
+impl Facts {
+    /// Names the faults that are not among the `earlier` ones, and the units that may be about to fail. The names contain
+    /// no log text, because a load balancer serves them without authentication.
+    pub fn new_faults(&self, earlier: &[Fault]) -> Vec<String> {
+        // A backup is retried only after an hour, so its result says nothing about a recent change.
+        let is_new =
+            |it: &Fault| it.kind != FaultKind::Backup && !earlier.iter().any(|old| old.is_same_as(it));
+        let faults = diagnose(self, &|_| String::new()).faults;
+        let is_faulty = |unit: &Unit| earlier.iter().chain(&faults).any(|it| it.name == unit.name);
+        let starting =
+            self.units.iter().filter(|it| it.enabled && it.name != unit::AGENT && it.is_starting());
+        let starting = starting.filter(|it| !is_faulty(it)).map(|it| format!("{} (just started)", it.name));
+        let name =
+            |it: &Fault| format!("{} ({})", it.name, serde_json::json!(it.kind).as_str().unwrap_or_default());
+        faults.iter().filter(|it| is_new(it)).map(name).chain(starting).collect()
+    }
+}
+
 impl Fault {
     /// Whether both describe the same fault, perhaps at different times. A broken unit can show several symptoms.
     pub fn is_same_as(&self, other: &Self) -> bool {

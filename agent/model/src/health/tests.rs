@@ -206,6 +206,17 @@ fn failed_backup_and_failed_check_are_faults() {
 }
 
 #[test]
+fn only_a_fault_that_was_not_there_before_is_new() {
+    let mut stopped = worker();
+    stopped.units[0].state = "failed".into();
+    let (earlier, looping) = (faults_with(&stopped, ""), kubelet_at(9, &[0, 3, 6, 9]));
+    assert_eq!(looping.new_faults(&[]), ["kubelet.service (restart-loop)"]);
+    assert_eq!(kubelet_at(0, &[0]).new_faults(&[]), ["kubelet.service (just started)"]);
+    assert_eq!(with_disk(DATA, [GIB, 0, 0, 0]).new_faults(&earlier), ["/data (disk-full)"]);
+    assert!(looping.new_faults(&earlier).is_empty() && worker().new_faults(&earlier).is_empty());
+}
+
+#[test]
 fn status_of_another_release_can_be_read() {
     let mut status = serde_json::json!(NodeStatus::default());
     status.as_object_mut().unwrap().remove("facts");

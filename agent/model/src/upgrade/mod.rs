@@ -235,6 +235,18 @@ pub struct Report {
     /// The error that stopped this node's upgrade.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed: Option<String>,
+    /// `None` if the node does not compare its faults before and after its step, as with an agent up to release 0.5.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub check: Option<Check>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Check {
+    /// The node has recorded its faults before its step, and has not compared them yet.
+    Pending,
+    /// The result of [`crate::health::Facts::new_faults`].
+    NewFaults(Vec<String>),
 }
 
 impl Plan {

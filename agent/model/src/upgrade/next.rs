@@ -325,7 +325,9 @@ fn action_for_assignment(upgrade_spec: &UpgradeSpec, member: &NodeStatus, now: u
         Task::Etcd => member.done(plan) >= Done::Etcd && member.ready,
         // In a rollback, the node may have a fault that only its reboot can repair.
         Task::Kubeadm => member.has_new_api(plan) && (member.ready || plan.is_rollback),
-        Task::Boot if has_rebooted && assignment.baseline.is_some() => return Some(Action::Verify(name())),
+        Task::Boot if has_rebooted && (assignment.baseline.is_some() || member.awaits_verdict(plan)) => {
+            return Some(Action::Verify(name()));
+        }
         Task::Boot => has_rebooted,
         Task::Revert => member.is_reverted(plan) && member.ready,
         Task::Apply if member.done(plan) >= Done::Applied && member.ready => {

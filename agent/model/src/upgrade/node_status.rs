@@ -1,6 +1,6 @@
 //! The progress of one node in a rollout.
 
-use super::{Assignment, Done, Machine, Plan, Report, Task, UpgradeSpec, Work};
+use super::{Assignment, Check, Done, Machine, Plan, Report, Task, UpgradeSpec, Work};
 use crate::config::change::Outage;
 use crate::role::types::RoleName;
 use serde::{Deserialize, Serialize};
@@ -84,6 +84,17 @@ impl NodeStatus {
 
     pub fn assignment(&self, plan: &Plan) -> Option<&Assignment> {
         self.assignment.as_ref().filter(|assignment| assignment.plan == plan.id)
+    }
+
+    pub fn check(&self, plan: &Plan) -> Option<&Check> {
+        self.report(plan)?.check.as_ref()
+    }
+
+    /// Whether the node has carried out its step, and the coordinator needs its new faults to accept or reject it.
+    pub fn awaits_verdict(&self, plan: &Plan) -> bool {
+        self.check(plan).is_some()
+            && self.assignment(plan).is_some_and(|it| it.task == plan.main_task())
+            && (self.has_changed(plan) || self.done(plan) >= Done::Applied)
     }
 
     /// Whether the node failed its health checks after the upgrade, and runs its previous image again.

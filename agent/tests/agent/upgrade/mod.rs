@@ -182,6 +182,55 @@ fn a_machine_without_a_node_takes_its_turn_too() {
 }
 
 #[test]
+fn node_of_any_role_reports_the_faults_that_it_did_not_have_before_its_step() {
+    use model::upgrade::{Check, Target, Work};
+    for (name, work) in
+        [("w1", Work::Upgrade), ("w1", Work::Reboot), ("ha1", Work::Upgrade), ("etcd1", Work::Reboot)]
+    {
+        let (host, mut upgrade_spec) = (node(name), upgrade_spec());
+        host.real.set(Some(|host, command| {
+            match (command.program.as_str(), command.args.first()?.as_str()) {
+                ("systemctl", "list-units") => Some(Ok(String::new())),
+                ("systemctl", "show") => host.text("/fake/units").map(Ok),
+                _ => None,
+            }
+        }));
+        let fail = |units: &[&str]| {
+            let state = "LoadState=loaded\nUnitFileState=enabled\nConditionResult=yes\nActiveState=failed";
+            host.put(
+                "/fake/units",
+                &String::from_iter(units.iter().map(|it| format!("Id={it}\n{state}\n\n"))),
+            );
+        };
+        upgrade_spec.plan.work = work;
+        if work == Work::Reboot {
+            let target = serde_json::json!({ "class": "reboot", "outage": "none" });
+            upgrade_spec.plan.targets.insert(name.into(), serde_json::from_value::<Target>(target).unwrap());
+        }
+        // Returns whether the node reboots, and what it reports.
+        let poll = || {
+            let task = upgrade_spec.plan.main_task();
+            if name != "w1" {
+                let reboots = machine_follows(&host, name, upgrade_spec.clone(), task);
+                let report = host.text(UPGRADE_REPORT).map(|it| serde_json::from_str::<Report>(&it).unwrap());
+                return (reboots, report.and_then(|it| it.check));
+            }
+            give(&host, task);
+            let reboots = follow(&host, name, &upgrade_spec);
+            (reboots, (work == Work::Upgrade || !reboots).then(|| report(&host).check).flatten())
+        };
+        fail(&["old"]);
+        assert_eq!(poll(), (true, work.is_upgrade().then_some(Check::Pending)), "{name} {work:?}");
+        host.put("/usr/lib/os-release", &format!("IMAGE_VERSION={NEW}\n"));
+        host.put("/proc/sys/kernel/random/boot_id", "next");
+        fail(&["old", "new"]);
+        assert_eq!(poll(), (false, Some(Check::NewFaults(vec!["new (service)".into()]))), "{name} {work:?}");
+        fail(&["old"]);
+        assert_eq!(poll(), (false, Some(Check::NewFaults(vec![]))), "{name} {work:?}");
+    }
+}
+
+#[test]
 fn an_update_without_the_patch_that_an_external_etcd_needs_is_not_staged() {
     let host = node("etcd1");
     host.etcd_version.replace("3.6.8".into());

@@ -35,7 +35,7 @@ fn stopped(to: &str, changed: usize) -> (UpgradeState, Vec<NodeStatus>) {
     let members = ["cp1", "cp2", "cp3", "w1"].into_iter().enumerate().map(|(n, name)| {
         let role = if name == "w1" { RoleName::Worker } else { RoleName::ControlPlane };
         let done = if n < changed { Done::Kubeadm } else { Done::Staged };
-        let report = Report { plan: "a".into(), attempt: 1, done, failed: None };
+        let report = Report { plan: "a".into(), attempt: 1, done, failed: None, check: None };
         let machine = Machine { role, address: [10, 0, 0, 1].into() };
         NodeStatus {
             image: Some("old".into()),

@@ -33,7 +33,7 @@ fn cluster() -> Vec<NodeStatus> {
 }
 
 fn set_done(member: &mut NodeStatus, done: Done) {
-    member.report = Some(Report { plan: "a".into(), attempt: 1, done, failed: None });
+    member.report = Some(Report { plan: "a".into(), attempt: 1, done, failed: None, check: None });
 }
 
 /// Simulates an upgrade in which each node completes its task immediately, and checks the invariants at each step.
@@ -306,8 +306,13 @@ fn skipped_worker_is_released_and_neither_blocks_nor_gets_a_task() {
     let (mut upgrade_spec, mut members) = (upgrade_spec(), cluster());
     // A control plane node in the list is not skipped.
     upgrade_spec.plan.skip = ["w1".into(), "cp2".into()].into();
-    members[3].report =
-        Some(Report { plan: "a".into(), attempt: 1, done: Done::Nothing, failed: Some("no space".into()) });
+    members[3].report = Some(Report {
+        plan: "a".into(),
+        attempt: 1,
+        done: Done::Nothing,
+        failed: Some("no space".into()),
+        check: None,
+    });
     members[3].assignment = Some(Assignment::new("a", 1, Task::Drain, 0));
     assert_eq!(next(&upgrade_spec, &members, "cp1", 0), Next::Actions(vec![Action::Complete("w1".into())]));
     members[3].assignment = None;
@@ -342,8 +347,13 @@ fn rollback_starts_with_the_failing_control_plane_node() {
 fn rollback_finishes_without_a_dead_worker_and_a_worker_that_lacks_the_image() {
     let (upgrade_spec, mut members) = rollback();
     (members[3].report, members[3].ready) = (None, false);
-    members[4].report =
-        Some(Report { plan: "a".into(), attempt: 1, done: Done::Nothing, failed: Some("no entry".into()) });
+    members[4].report = Some(Report {
+        plan: "a".into(),
+        attempt: 1,
+        done: Done::Nothing,
+        failed: Some("no entry".into()),
+        check: None,
+    });
     assert_eq!(
         next(&upgrade_spec, &members, "cp1", 0),
         Next::Actions(vec![Action::Assign("cp2".into(), Task::Drain)])
@@ -370,8 +380,13 @@ fn rollback_finishes_without_a_dead_worker_and_a_worker_that_lacks_the_image() {
 #[test]
 fn rollback_stops_before_the_first_change_if_a_control_plane_node_lacks_the_image() {
     let (upgrade_spec, mut members) = rollback();
-    members[0].report =
-        Some(Report { plan: "a".into(), attempt: 1, done: Done::Nothing, failed: Some("no entry".into()) });
+    members[0].report = Some(Report {
+        plan: "a".into(),
+        attempt: 1,
+        done: Done::Nothing,
+        failed: Some("no entry".into()),
+        check: None,
+    });
     assert_eq!(next(&upgrade_spec, &members, "cp1", 0), Next::Stopped("cp1: no entry".into()));
 }
 

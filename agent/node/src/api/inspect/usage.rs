@@ -6,9 +6,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde::Serialize;
+use serde_json::Value;
 
 use crate::api::load_spec;
 use crate::system::health::file_systems;
+use crate::system::query::query;
 use host::error::StepError;
 use host::{Command, CommandError, Host};
 use model::health::VAR;
@@ -78,7 +80,14 @@ pub fn list(host: &dyn Host) -> Result<Vec<Usage>, StepError> {
             };
             Ok(attribute(&text, &pods, least))
         };
-        rows.extend(count("--block-size=1", MIN_BYTES)?);
+        let mut users = count("--block-size=1", MIN_BYTES)?;
+        if users.iter().any(|it| it.content == IMAGES) {
+            split_off_containers(
+                &mut users,
+                &query(host, "crictl", &["stats", "--all", "--output=json"]).unwrap_or_default(),
+            );
+        }
+        rows.extend(users);
         if space.lacks_inodes() {
             let files =
                 |it: Usage| Usage { content: format!("{} inodes: {}", it.bytes, it.content), bytes: 0, ..it };
@@ -88,6 +97,23 @@ pub fn list(host: &dyn Host) -> Result<Vec<Usage>, StepError> {
         rows.extend((!is_complete).then(|| Usage { path: mount.clone(), bytes: 0, content }));
     }
     Ok(rows)
+}
+
+/// Lists the files that containers have written to their root file systems separately from the images.
+fn split_off_containers(rows: &mut Vec<Usage>, stats: &str) {
+    let Some(store) = rows.iter().position(|it| it.content == IMAGES) else { return };
+    let stats: Value = serde_json::from_str(stats).unwrap_or_default();
+    for item in stats["stats"].as_array().into_iter().flatten() {
+        let bytes = item["writableLayer"]["usedBytes"]["value"].as_str().and_then(|it| it.parse().ok());
+        let Some(bytes) = bytes.filter(|it| *it >= MIN_BYTES) else { continue };
+        let label = |key: &str| item["attributes"]["labels"][format!("io.kubernetes.pod.{key}")].as_str();
+        let Some((namespace, name)) = label("namespace").zip(label("name")) else { continue };
+        let content = format!("a container's root file system in the pod {namespace}/{name}");
+        rows[store].bytes = rows[store].bytes.saturating_sub(bytes);
+        rows.push(Usage { path: rows[store].path.clone(), bytes, content });
+    }
+    rows.sort_by_key(|row| Reverse(row.bytes));
+    rows.truncate(MAX_ROWS);
 }
 
 fn describe(path: &Path, pods: &[String]) -> Option<String> {
@@ -134,7 +160,22 @@ fn attribute(du: &str, pods: &[String], least: u64) -> Vec<Usage> {
 
 #[cfg(test)]
 mod tests {
-    use super::attribute;
+    use super::{attribute, split_off_containers};
+
+    #[test]
+    fn pod_that_fills_its_root_file_system_is_named() {
+        let mut rows = attribute(&format!("{}\t/var/lib/containerd\n", 50 << 20), &[], 1 << 20);
+        let labels =
+            serde_json::json!({ "io.kubernetes.pod.namespace": "shop", "io.kubernetes.pod.name": "web" });
+        let layer = serde_json::json!({ "usedBytes": { "value": (40 << 20).to_string() } });
+        let stats =
+            serde_json::json!({ "stats": [{ "attributes": { "labels": labels }, "writableLayer": layer }] });
+        split_off_containers(&mut rows, &stats.to_string());
+        assert_eq!(
+            Vec::from_iter(rows.iter().map(|it| (it.bytes >> 20, it.content.as_str()))),
+            [(40, "a container's root file system in the pod shop/web"), (10, super::IMAGES)]
+        );
+    }
 
     #[test]
     fn each_byte_is_counted_once_and_pods_and_volumes_are_named() {

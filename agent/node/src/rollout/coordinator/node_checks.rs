@@ -15,14 +15,17 @@ use host::api::write::Writer;
 use host::kube::KubeError;
 use model::config::change::Class;
 use model::role::Kubernetes;
+use model::text::hidden::short;
 use model::text::output::short_list;
-use model::upgrade::{Assignment, Baseline, HEALTH_TIMEOUT_MINUTES, Work};
+use model::upgrade::{Assignment, Baseline, Check, HEALTH_TIMEOUT_MINUTES, Work};
 
 /// How long the probe may fail before a node's upgrade until the node's network counts as already broken.
 const BASELINE_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long DaemonSet pods must stay ready without a restart. A crashing container without a readiness probe is briefly
 /// ready after each start.
 const STABLE_TIME: Duration = Duration::from_secs(10);
+/// How long an upgraded node may take to report its new faults. The new image may have an agent that never does.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(120);
 const RESYNC_INTERVAL: Duration = Duration::from_millis(1500);
 
 /// The progress of the checks on one node. A new coordinator starts the checks again.
@@ -109,16 +112,55 @@ impl NodeChecks {
         Ok(Err(format!("checking that a new pod reaches cluster DNS and a Service: {why}")))
     }
 
-    /// Checks `node`, which has rebooted into the new image, against the baseline in its assignment.
+    /// Checks the node `name` after its step: it reports no new fault, and what worked before in the cluster works again.
     pub fn verify(
+        &mut self,
+        view: &ClusterView<'_>,
+        name: &str,
+        kubernetes: &Kubernetes,
+    ) -> Result<Verdict, KubeError> {
+        let (plan, assignment) = (&view.upgrade_state.upgrade_spec.plan, view.assignment_of(name));
+        let elapsed = view.client.host().now().saturating_sub(self.started);
+        let mut faults = Vec::from_iter(match view.member(name).check(plan) {
+            Some(Check::NewFaults(new)) if !new.is_empty() => {
+                // The text comes from the node, and every node polls the status that shows it.
+                Some(format!("the node reports {}", short(short_list(new))))
+            }
+            Some(Check::Pending) if !plan.work.is_upgrade() || elapsed < REPORT_TIMEOUT => {
+                Some("the node has not reported its faults yet".into())
+            }
+            _ => None,
+        });
+        if let Some((node, baseline)) = view.node(name).zip(assignment.baseline.as_ref()) {
+            faults.extend(self.check_pods(view, node, assignment, baseline, kubernetes)?);
+        }
+        let minutes = plan.health_timeout.unwrap_or(HEALTH_TIMEOUT_MINUTES);
+        Ok(if faults.is_empty() {
+            Verdict::Healthy
+        } else if elapsed.as_secs() < minutes * 60 {
+            Verdict::Pending(short_list(&faults))
+        } else {
+            Verdict::Harmed(format!(
+                "unhealthy for {minutes} minutes {}: {}",
+                match plan.work {
+                    Work::Upgrade | Work::Stage => "with the new image",
+                    Work::Apply => "with the new configuration",
+                    Work::Reboot => "after its reboot",
+                },
+                short_list(&faults)
+            ))
+        })
+    }
+
+    /// Returns a message for each part of the baseline that does not work.
+    fn check_pods(
         &mut self,
         view: &ClusterView<'_>,
         node: &Node,
         assignment: &Assignment,
+        baseline: &Baseline,
         kubernetes: &Kubernetes,
-    ) -> Result<Verdict, KubeError> {
-        let Some(baseline) = &assignment.baseline else { return Ok(Verdict::Healthy) };
-        let now = view.client.host().now();
+    ) -> Result<Vec<String>, KubeError> {
         let pods = view.client.pods_on(node.name())?;
         let pods = daemon_set_pods(&pods);
         let mut faults = self.check_daemon_sets(view, node, baseline, &pods)?;
@@ -137,22 +179,7 @@ impl NodeChecks {
         {
             faults.push(format!("a new pod has not reached cluster DNS and a Service: {why}"));
         }
-        let minutes = view.upgrade_state.upgrade_spec.plan.health_timeout.unwrap_or(HEALTH_TIMEOUT_MINUTES);
-        Ok(if faults.is_empty() {
-            Verdict::Healthy
-        } else if now.saturating_sub(self.started).as_secs() < minutes * 60 {
-            Verdict::Pending(short_list(&faults))
-        } else {
-            Verdict::Harmed(format!(
-                "unhealthy for {minutes} minutes {}: {}",
-                match view.upgrade_state.upgrade_spec.plan.work {
-                    Work::Upgrade | Work::Stage => "with the new image",
-                    Work::Apply => "with the new configuration",
-                    Work::Reboot => "after its reboot",
-                },
-                short_list(&faults)
-            ))
-        })
+        Ok(faults)
     }
 
     /// Ends the backoff of pods that the kubelet has tried to start before the pod network.

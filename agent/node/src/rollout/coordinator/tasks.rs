@@ -324,13 +324,17 @@ impl Coordinator<'_> {
     /// and stops the rollout.
     fn verify(&self, view: &ClusterView<'_>, name: &str, progress: &mut Progress) -> Result<Step, StepError> {
         let assignment = view.assignment_of(name);
-        let Some(node) = view.node(name) else { return self.accept(view, name) };
         let work = view.upgrade_state.upgrade_spec.plan.work;
         let key = (name.to_owned(), Some(assignment.since));
         let checks = progress.checks.entry(key).or_insert_with(|| NodeChecks::new(self.host.now()));
-        match checks.verify(view, node, assignment, &self.role.kubernetes).map_err(retryable)? {
+        match checks.verify(view, name, &self.role.kubernetes).map_err(retryable)? {
             Verdict::Healthy => self.accept(view, name),
             Verdict::Pending(why) => Ok(Step::Waiting(format!("{name}: {why}"))),
+            // A load balancer or an external etcd node has no signed record of its previous image.
+            Verdict::Harmed(why) if work != Work::Apply && view.node(name).is_none() => Ok(Step::Failed {
+                node: name.to_owned(),
+                why: format!("{name}: {why}; run `kindling node status {name}`"),
+            }),
             // A reboot cannot be undone. The node keeps its task, so that a resumed rollout checks it again first.
             Verdict::Harmed(why) if work == Work::Reboot => Ok(Step::Failed {
                 node: name.to_owned(),

@@ -18,6 +18,7 @@ pub mod kubeadm;
 mod kubelet;
 mod kubelet_files;
 pub mod manifests;
+mod new_faults;
 mod other_work;
 mod reboot;
 pub mod rollback;
@@ -88,7 +89,7 @@ impl NodeUpgrader<'_> {
             let is_on_trial = || trial::check_none_open(self.host).is_err();
             let was_on_trial = is_on_trial();
             // Without a state, keep polling: the API server may be the component that is being upgraded.
-            let mut node = None;
+            let (mut node, mut is_checked) = (None, false);
 
             if let Some(upgrade_state) = upgrade_state(self.host, self.spec) {
                 let plan = &upgrade_state.upgrade_spec.plan;
@@ -99,6 +100,9 @@ impl NodeUpgrader<'_> {
                 etcd_leader::pause_apiserver(self.host, self.spec, &upgrade_state);
                 let polled = self.own_node().and_then(|own| {
                     node = own;
+                    is_checked = node
+                        .as_ref()
+                        .is_some_and(|it| self.member(&upgrade_state, Some(it)).awaits_verdict(plan));
                     self.act(&upgrade_state, node.as_ref())
                 });
                 match polled {
@@ -112,7 +116,7 @@ impl NodeUpgrader<'_> {
             }
             if was_on_trial || is_on_trial() {
                 self.host.sleep(POLL_INTERVAL / 4);
-            } else if matches!(self.spec.role, Role::Worker(_)) {
+            } else if matches!(self.spec.role, Role::Worker(_)) && !is_checked {
                 state::wait_for_node_change(self.host, self.spec, node.as_ref());
             } else {
                 self.host.sleep((POLL_INTERVAL / 2).mul_f64(0.5 + self.host.random()));
@@ -130,6 +134,7 @@ impl NodeUpgrader<'_> {
         let upgrade_spec = &upgrade_state.upgrade_spec;
         let plan = &upgrade_spec.plan;
         let member = self.member(upgrade_state, node);
+        self.report_new_faults(plan, &member)?;
         if !plan.work.is_upgrade() {
             return self.act_on_other_work(upgrade_state, &member);
         }
@@ -161,7 +166,7 @@ impl NodeUpgrader<'_> {
             Some((task, _)) if member.is_upgraded(plan) || (has_image && task != Task::Kubeadm) => {
                 Ok(Outcome::Idle)
             }
-            Some((task, _)) => self.perform(upgrade_spec, task, done),
+            Some((task, _)) => self.perform(upgrade_spec, task, &member),
             None => Ok(Outcome::Idle),
         };
         match result {
@@ -177,9 +182,15 @@ impl NodeUpgrader<'_> {
         }
     }
 
-    /// Performs the next step of `task`. `done` is the last step that this node has completed.
-    fn perform(&self, upgrade_spec: &UpgradeSpec, task: Task, done: Done) -> Result<Outcome, StepError> {
+    /// Performs the next step of `task`.
+    fn perform(
+        &self,
+        upgrade_spec: &UpgradeSpec,
+        task: Task,
+        member: &NodeStatus,
+    ) -> Result<Outcome, StepError> {
         let plan = &upgrade_spec.plan;
+        let done = member.done(plan);
         let next_step = match task {
             _ if done < Done::Staged => Some(Done::Staged),
             Task::Etcd => Some(Done::Etcd),
@@ -198,7 +209,11 @@ impl NodeUpgrader<'_> {
             Done::Staged => self.take_snapshot(plan)?,
             Done::Etcd => self.etcd(plan)?,
             Done::Kubeadm => self.kubeadm(plan)?,
-            _ => return self.boot(upgrade_spec).map(|()| Outcome::Rebooting),
+            _ => {
+                self.record_faults(plan);
+                self.update_check(member, self.pending_check(plan))?;
+                return self.boot(upgrade_spec).map(|()| Outcome::Rebooting);
+            }
         }
         Ok(Outcome::Reached(step))
     }
@@ -252,14 +267,21 @@ impl NodeUpgrader<'_> {
         done: Done,
         failed: Option<String>,
     ) -> Result<(), StepError> {
-        let report =
-            Report { plan: upgrade_spec.plan.id.clone(), attempt: upgrade_spec.attempt, done, failed };
+        let UpgradeSpec { plan, attempt, .. } = upgrade_spec;
+        let check = self.pending_check(plan).filter(|_| done == Done::Applied);
+        self.publish(
+            &Report { plan: plan.id.clone(), attempt: *attempt, done, failed, check },
+            plan.is_rollback,
+        )
+    }
+
+    fn publish(&self, report: &Report, is_rollback: bool) -> Result<(), StepError> {
         if self.spec.kubernetes().is_none() {
-            return host_report::save_report(self.host, &report);
+            return host_report::save_report(self.host, report);
         }
-        let mut patch = annotate(REPORT, Some(&report));
+        let mut patch = annotate(REPORT, Some(report));
         // The agent normally sets this label at boot, but it cannot do so while this node's API server is down.
-        if upgrade_spec.plan.is_rollback {
+        if is_rollback {
             patch
                 .metadata
                 .labels

@@ -47,6 +47,7 @@ impl NodeUpgrader<'_> {
             |trial: &Trial| trial.phase == Phase::Failed && trial.attempt < attempt && task == Task::Apply;
         let Some(trial) = trial::read(self.host)?.filter(|it| it.revision == plan.id && !is_retry(it)) else {
             let timeout_secs = plan.health_timeout.unwrap_or(HEALTH_TIMEOUT_MINUTES) * 60;
+            self.record_faults(plan);
             return trial::request(self.host, &Trial::new(&plan.id, attempt, timeout_secs))
                 .map(|()| Done::Nothing);
         };
@@ -85,6 +86,7 @@ impl NodeUpgrader<'_> {
             return Ok(Done::Applied);
         }
         self.with_node_lock(plan, || {
+            self.record_faults(plan);
             files::write(self.host, &FileSpec::public(UPGRADE_BOOTED, prefix + &boot))?;
             events::record(self.host, self.spec, "Rebooting", &format!("rebooting for the {}", plan.title()));
             stop_for_reboot(self.host, self.spec);

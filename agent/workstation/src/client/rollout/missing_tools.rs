@@ -57,8 +57,13 @@ pub fn check_snapshot(file: &Path) -> Result<(), StepError> {
 
 /// Records that a control plane node from [`find`] has staged the image.
 pub fn skip_snapshot(kube: &Kube, spec: &UpgradeSpec, member: &NodeStatus) -> Result<(), KubeError> {
-    let report =
-        Report { plan: spec.plan.id.clone(), attempt: spec.attempt, done: Done::Staged, failed: None };
+    let report = Report {
+        plan: spec.plan.id.clone(),
+        attempt: spec.attempt,
+        done: Done::Staged,
+        failed: None,
+        check: None,
+    };
     kube.patch_node_metadata(&member.name, &annotate(REPORT, Some(&report)))
 }
 

@@ -62,8 +62,13 @@ fn concurrent_change_starts_on_all_targets_unless_one_has_failed() {
     spec.plan.concurrent = true;
     assert_eq!(batches(&spec, cluster()), ["cp1 Apply, cp2 Apply, cp3 Apply"]);
     let mut members = cluster();
-    members[2].report =
-        Some(Report { plan: "a".into(), attempt: 1, done: Done::Nothing, failed: Some("disk full".into()) });
+    members[2].report = Some(Report {
+        plan: "a".into(),
+        attempt: 1,
+        done: Done::Nothing,
+        failed: Some("disk full".into()),
+        check: None,
+    });
     assert_eq!(batches(&UpgradeSpec { attempt: 2, ..spec }, members), ["cp3 Apply", "cp1 Apply, cp2 Apply"]);
 }
 
@@ -94,8 +99,13 @@ fn reverted_node_is_uncordoned_and_is_retried_after_a_resume() {
     let (spec, mut members) =
         (rollout(Work::Apply, &[("w1", Class::Drain), ("w2", Class::Drain)]), cluster());
     members[3].assignment = Some(Assignment::new("a", 1, Task::Apply, 0));
-    members[3].report =
-        Some(Report { plan: "a".into(), attempt: 1, done: Done::Nothing, failed: Some("crashed".into()) });
+    members[3].report = Some(Report {
+        plan: "a".into(),
+        attempt: 1,
+        done: Done::Nothing,
+        failed: Some("crashed".into()),
+        check: None,
+    });
     assert_eq!(before_stop(&spec, &members, 0), Some(vec![Action::Complete("w1".into())]));
     members[3].assignment = None;
     assert_eq!(
@@ -113,6 +123,7 @@ fn failed_node_goes_first_and_alone_after_a_resume() {
     let after_failure_of = |index: usize| {
         let mut members = cluster();
         members[index].report = Some(Report {
+            check: None,
             plan: "a".into(),
             attempt: 1,
             done: Done::Nothing,
