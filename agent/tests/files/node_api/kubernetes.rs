@@ -42,7 +42,7 @@ pub fn serve_with(
     serve_paths(
         (vip, cluster.endpoint.port),
         &pair,
-        vec![("/version", "{}".into()), ("/api/v1/nodes", list)],
+        vec![("/version", json!({ "gitVersion": cluster.kubernetes }).to_string()), ("/api/v1/nodes", list)],
         other,
     );
 }

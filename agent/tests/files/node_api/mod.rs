@@ -9,6 +9,7 @@ mod commands;
 mod connector;
 mod dhcp;
 mod disruption;
+mod endings;
 mod formats;
 mod identity;
 mod kubernetes;
@@ -31,6 +32,7 @@ use crate::support::{Scratch, here};
 use host::error::StepError;
 use model::config::change::{Change, Comparison};
 use model::config::trial::{Phase, Trial};
+use model::health::Facts;
 use model::ledger::Ledger;
 use model::ledger::sealed::Sealed;
 use model::ledger::summary::{KeyUse, Summary};
@@ -39,7 +41,7 @@ use model::node_api::call::{Call, LogEvent, View};
 use model::node_api::config::Config;
 use model::node_api::operation::{Operation, OperationRequest, Outcome, Progress};
 use model::node_api::operator::Operator;
-use model::node_api::views::NodeStatus;
+use model::node_api::views::{NodeStatus, PodTokens};
 use model::role::types::{PrivateKey, Secret};
 use model::status::State;
 use node::api::gate::{self, Backend, Reply};
@@ -72,7 +74,12 @@ struct Script {
     summaries: BTreeMap<String, Summary>,
     previous_data: Option<serde_json::Value>,
     ca_key: Option<PrivateKey>,
+    pod_tokens: PodTokens,
+    adjust: Option<Adjust>,
 }
+
+/// Changes a node's status, given the node's name and [`Script::performed`].
+type Adjust = Box<dyn FnMut(&str, &[String], &mut NodeStatus) + Send>;
 
 struct SimulatedNode(String, Arc<Mutex<Script>>);
 
@@ -80,13 +87,20 @@ impl Backend for SimulatedNode {
     fn serve(&self, call: Call, _: &Operator, config: &Config) -> Result<Reply, StepError> {
         let mut script = self.1.lock().unwrap();
         Ok(Reply::Json(match call {
-            Call::Get(View::Status) => json!(NodeStatus {
-                agent: Some(State::Done),
-                joined: true,
-                clock: time::OffsetDateTime::now_utc().unix_timestamp().unsigned_abs(),
-                revoked: config.revoked.clone(),
-                ..NodeStatus::default()
-            }),
+            Call::Get(View::Status) => {
+                let mut status = NodeStatus {
+                    agent: Some(State::Done),
+                    joined: true,
+                    clock: time::OffsetDateTime::now_utc().unix_timestamp().unsigned_abs(),
+                    revoked: config.revoked.clone(),
+                    facts: Some(Facts::default()),
+                    ..NodeStatus::default()
+                };
+                let Script { adjust, performed, .. } = &mut *script;
+                adjust.iter_mut().for_each(|adjust| adjust(&self.0, performed, &mut status));
+                json!(status)
+            }
+            Call::Get(View::PodTokens) => json!(script.pod_tokens),
             Call::Get(View::Etcd) => json!({ "members": [], "has_quorum": true, "status": {
                 "cluster_id": "7", "version": "3.7.0", "is_leader": true, "revision": 1, "bytes": 1, "bytes_in_use": 1, "alarms": [] } }),
             Call::Logs(request) => {

@@ -7,6 +7,7 @@ use serde_json::json;
 use time::OffsetDateTime;
 
 use super::completion;
+use super::ending::{RolloutEnding, print_verdict};
 use super::flags::rollout::{LaunchFlags, print_checks};
 use super::flags::{Context, SecretsFlags, load_inputs_by};
 use crate::apply::generation::Generation;
@@ -17,11 +18,13 @@ use crate::client::disruption::Forecast;
 use crate::client::kubernetes::refused;
 use crate::client::kubernetes::token::{self, ApiAccess};
 use crate::client::ledger::{self, Owner};
-use crate::client::node_api::{Fleet, Runner, old_agents};
+use crate::client::node_api::{Fleet, NodeError, Runner, old_agents};
 use crate::client::rollout::refusal::Refusal;
+use crate::client::rollout::status::Status;
 use crate::client::rollout::store::Base;
 use crate::client::trial::{self, stage};
 use crate::console;
+use crate::health::done::{Ending, Expectation, Verdict};
 use crate::project::cluster_file::{self, Cluster, Node};
 use crate::project::directory::Lock;
 use crate::project::directory::seen::Seen;
@@ -37,6 +40,7 @@ use model::ledger::history::{Entry, Kind, Outcome};
 use model::node_api::Id;
 use model::role::RoleFile;
 use model::text::output::DRY_RUN;
+use model::upgrade::State;
 
 #[derive(clap::Args)]
 #[group(id = "apply-cluster-flags")]
@@ -128,22 +132,25 @@ impl Flags {
             }
             return Ok(exit);
         }
-        let mut base = launch.base.clone();
-        if !diff.passes.is_empty() {
-            if let Some(exit) = self.run_passes(fleet, &role_file, &diff, &generation, &mut base)? {
-                return Ok(exit);
+        if has_changes || !diff.passes.is_empty() {
+            let ending = RolloutEnding::begin(&launch.session, None, Some(fleet))
+                .within(self.launch.pace.health_timeout);
+            let mut base = launch.base.clone();
+            let status = if diff.passes.is_empty() {
+                launch.check_idle()?;
+                stage(fleet, |node| Ok(comparer.config(node)), &diff, &plan.id, false)?;
+                base.id = Some(plan.id.clone());
+                let origin = generation.start(&plan.id, &diff);
+                launch.run(plan, origin)?
+            } else {
+                self.run_passes(fleet, &role_file, &diff, &generation, &mut base)?
+            };
+            if let Some(id) = base.id.filter(|_| has_changes && status.state == State::Done) {
+                generation.record_finished(&id);
             }
-        } else if has_changes {
-            launch.check_idle()?;
-            stage(fleet, |node| Ok(comparer.config(node)), &diff, &plan.id, false)?;
-            base.id = Some(plan.id.clone());
-            let origin = generation.start(&plan.id, &diff);
-            if let Some(exit) = launch.run(plan, origin)? {
-                return Ok(exit);
+            if ending.finish(&status) != Exit::Done || status.state != State::Done {
+                return Ok(Exit::Failed);
             }
-        }
-        if let Some(id) = base.id.filter(|_| has_changes) {
-            generation.record_finished(&id);
         }
         let _lock = Lock::acquire(self.secrets.file_in(cx, &file.directory()).path())?;
         let out = self.out.clone().unwrap_or_else(|| file.directory().seeds());
@@ -154,7 +161,7 @@ impl Flags {
         Ok(Exit::Done)
     }
 
-    /// Runs a rollout for each pass of `reviewed`, and a last one. Returns the exit code if a rollout has not finished.
+    /// Runs a rollout for each pass of `reviewed`, and a last one. Returns the status of the last rollout that has run.
     ///
     /// Each rollout must directly follow `base`, and becomes the next base.
     fn run_passes(
@@ -164,8 +171,11 @@ impl Flags {
         reviewed: &Diff,
         generation: &Generation<'_>,
         base: &mut Base,
-    ) -> Result<Option<Exit>, CliError> {
-        for (number, pass) in (1..).zip(reviewed.passes.iter().copied().map(Some).chain([None])) {
+    ) -> Result<Status, CliError> {
+        let mut number = 0;
+        loop {
+            let pass = reviewed.passes.iter().nth(number).copied();
+            number += 1;
             let purpose = pass.map_or("complete the change", Pass::purpose);
             self.launch
                 .console()
@@ -196,11 +206,12 @@ impl Flags {
             stage(fleet, |node| Ok(comparer.config(node)), &diff, &plan.id, false)?;
             base.id = Some(plan.id.clone());
             let origin = generation.start(&plan.id, &diff);
-            if let Some(exit) = launch.run(plan, origin)? {
-                return Ok(Some(exit));
+            let status = launch.run(plan, origin)?;
+            if pass.is_none() || status.state != State::Done {
+                return Ok(status);
             }
+            launch.session.summarize(&status);
         }
-        Ok(None)
     }
 
     fn run_direct(
@@ -229,6 +240,9 @@ impl Flags {
         }
         let (revision, runner) = (Id::random()?.to_string(), Runner::new(fleet, false, self.launch.json));
         let mut origin = generation.start(&revision, &diff);
+        // The cluster is down from the first node's new VIP until the last one's.
+        let moves_vip = diff.changes().any(|it| it.key == "endpoint.vip");
+        let ending = (!moves_vip).then(|| Ending::begin(self.launch.access.observer(fleet)));
         let result = stage(fleet, |node| Ok(comparer.config(node)), &diff, &revision, true).and_then(|()| {
             trial::apply(&runner, None, node, &revision, self.launch.pace.health_timeout, self.force)
         });
@@ -241,10 +255,26 @@ impl Flags {
         {
             log::debug!("cannot record the change in the history: {}", error.cause());
         }
-        if self.launch.json {
-            let state = if result.is_ok() { "done" } else { "stopped" };
-            println!("{}", json!({ "version": 1, "state": state, "error": result.as_ref().err() }));
+        let console = self.launch.console();
+        let verdict = ending.filter(|_| result.is_ok()).map(|mut ending| {
+            ending.wait(&Expectation::responds([node]), self.launch.pace.health_timeout, |text: &str| {
+                console.print(text)
+            })
+        });
+        verdict.iter().for_each(|it| print_verdict(console, it));
+        if moves_vip && result.is_ok() {
+            console.print("next: when all nodes have the new VIP, run `kindling render` and `kindling apply`, which checks the cluster");
         }
+        let result = match verdict.as_ref().and_then(Verdict::error) {
+            Some((cause, remedy)) => {
+                Err(NodeError::failed(node, format!("the change has been applied, but {cause}"), remedy))
+            }
+            None => result,
+        };
+        let state = if result.is_ok() { "done" } else { "stopped" };
+        console.event(
+            &json!({ "version": 1, "state": state, "error": result.as_ref().err(), "verdict": verdict }),
+        );
         Ok(result.inspect_err(console::error).map_or(Exit::Failed, |()| Exit::Done))
     }
 

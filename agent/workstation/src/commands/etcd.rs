@@ -2,12 +2,13 @@
 
 use serde_json::json;
 
-use super::flags::FleetAccess;
+use super::flags::{ClusterAccess, FleetAccess};
 use super::output::print_results;
-use super::rolling::Rollout;
+use super::rolling::{Goal, Rollout};
 use crate::client::node_api::NodeError;
 use crate::client::node_api::etcd::{best, views, with_quorum};
 use crate::client::node_api::results::{PerNode, row, size, successes};
+use crate::health::done::{self, Expectation};
 use crate::project::cluster_file::Node;
 use host::api::etcd::space::alarm_remedy;
 use model::error::{CliError, CliResult, Exit};
@@ -73,7 +74,21 @@ impl Options {
             Command::Members => members(&best(&views(fleet), None)?.1, json),
             Command::Status => Ok(status(&views(fleet), json)),
             Command::Defrag { dry_run } => {
-                change(with_quorum(fleet, None)?.0, Operation::EtcdDefragment, dry_run, true)
+                let access = ClusterAccess { file: self.access.file, kubeconfig: None };
+                let ((via, view), goal) =
+                    (with_quorum(fleet, None)?, Goal::stepwise(access.observer(fleet), done::TIMEOUT));
+                Ok(Rollout { fleet, json, dry_run, yes: true }.run_to(
+                    goal,
+                    &[(via, Ok(()))],
+                    &|runner, node| {
+                        // A node of the cluster file may not have joined yet.
+                        let is_member = |node: &&Node| {
+                            view.members.iter().any(|it| it.address == Some(node.address.ip()))
+                        };
+                        let members = fleet.etcd_nodes().into_iter().filter(is_member).chain([node]);
+                        runner.run(node, Operation::EtcdDefragment).map(|()| Expectation::defrag(members))
+                    },
+                ))
             }
             // With a CORRUPT alarm, etcd fails the read that checks for quorum.
             Command::Alarm { disarm: true, dry_run } => {

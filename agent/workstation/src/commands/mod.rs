@@ -5,6 +5,7 @@ pub mod apply;
 mod check;
 mod completion;
 mod doctor;
+mod ending;
 mod etcd;
 mod explain;
 pub mod flags;

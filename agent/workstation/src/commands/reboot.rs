@@ -6,9 +6,10 @@ use std::time::Duration;
 use serde::de::IgnoredAny;
 use serde_json::json;
 
+use super::ending::RolloutEnding;
 use super::flags::Selector;
 use super::flags::rollout::{LaunchFlags, print_checks};
-use super::rolling::{Rollout, probe};
+use super::rolling::{Goal, Rollout, probe};
 use crate::client::disruption::Forecast;
 use crate::client::node_api::old_agents;
 use crate::client::rollout::refusal::{Reason, Refusal};
@@ -22,7 +23,7 @@ use model::error::{CliResult, Exit};
 use model::node_api::call::View;
 use model::role::types::RoleName;
 use model::text::output::DRY_RUN;
-use model::upgrade::{Target, Work};
+use model::upgrade::{State, Target, Work};
 
 /// The time that a direct reboot gets in addition to `--health-timeout`.
 const BOOT_TIME: Duration = Duration::from_secs(300);
@@ -71,7 +72,8 @@ impl Options {
                 !self.no_drain,
                 &connect,
             );
-            return Ok(rollout.run(&nodes, &|runner, node| {
+            let goal = Goal::stepwise(flags.access.observer(fleet), power.timeout);
+            return Ok(rollout.run_to(goal, &nodes, &|runner, node| {
                 guard.check(runner, node).and_then(|()| power.reboot(runner, node))
             }));
         }
@@ -138,7 +140,11 @@ impl Options {
         if !flags.confirm() {
             return Ok(Exit::Usage);
         }
+        let ending =
+            RolloutEnding::begin(&launch.session, None, Some(fleet)).within(flags.pace.health_timeout);
         launch.check_idle()?;
-        Ok(launch.run(plan, crate::client::ledger::origin())?.unwrap_or(Exit::Done))
+        let status = launch.run(plan, crate::client::ledger::origin())?;
+        let exit = ending.finish(&status);
+        Ok(if status.state == State::Done { exit } else { Exit::Failed })
     }
 }

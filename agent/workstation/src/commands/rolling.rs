@@ -3,19 +3,45 @@
 //! A node that is unreachable from the start is reported and skipped. Any other failure stops the command, because the
 //! same change could break the next node too.
 
+use std::cell::RefCell;
+use std::time::Duration;
+
 use serde_json::Value;
 
 use super::flags::Selector;
-use super::output::print_results;
+use super::output::{print_results, print_results_with};
 use super::prompt::confirm;
 use crate::client::node_api::results::{PerNode, successes};
 use crate::client::node_api::{Cause, Fleet, NodeError, Runner, reports};
+use crate::health::Observer;
+use crate::health::done::{Ending, Expectation};
 use crate::lifecycle::shutdown::ROLE_ORDER;
 use crate::project::cluster_file::Node;
 use model::error::{CliError, CliResult, Exit};
 use model::text::output::DRY_RUN;
 
 pub type Work<'a> = &'a dyn Fn(&Runner<'_>, &Node) -> Result<(), NodeError>;
+/// Changes a node, and returns the evidence that the change must produce.
+pub type Step<'a> = &'a dyn Fn(&Runner<'_>, &Node) -> Result<Expectation, NodeError>;
+
+/// How a change ends.
+pub struct Goal<'f> {
+    observer: Observer<'f>,
+    timeout: Duration,
+    is_stepwise: bool,
+}
+
+impl<'f> Goal<'f> {
+    /// Each node's change must be done before the next one starts.
+    pub fn stepwise(observer: Observer<'f>, timeout: Duration) -> Self {
+        Self { observer, timeout, is_stepwise: true }
+    }
+
+    /// For a repair after which a node may need the other nodes' repair too.
+    pub fn together(observer: Observer<'f>, timeout: Duration) -> Self {
+        Self { observer, timeout, is_stepwise: false }
+    }
+}
 
 #[derive(clap::Args)]
 pub struct Change {
@@ -58,22 +84,30 @@ impl Change {
         probe(fleet, &self.selector)
     }
 
-    pub fn run(&self, fleet: &Fleet, json: bool, work: Work<'_>) -> CliResult {
-        Ok(self.run_on(fleet, json, &self.probe(fleet)?, work))
+    pub fn rollout<'f>(&self, fleet: &'f Fleet, json: bool) -> Rollout<'f> {
+        Rollout { fleet, json, dry_run: self.dry_run, yes: true }
     }
 
-    pub fn run_on(&self, fleet: &Fleet, json: bool, nodes: &[PerNode<'_, ()>], work: Work<'_>) -> Exit {
-        Rollout { fleet, json, dry_run: self.dry_run, yes: true }.run(nodes, work)
+    pub fn run(&self, fleet: &Fleet, json: bool, work: Work<'_>) -> CliResult {
+        Ok(self.rollout(fleet, json).run(&self.probe(fleet)?, work))
+    }
+
+    pub fn run_to(&self, goal: Goal<'_>, fleet: &Fleet, json: bool, step: Step<'_>) -> CliResult {
+        Ok(self.rollout(fleet, json).run_to(goal, &self.probe(fleet)?, step))
     }
 }
 
 impl Confirmed {
     fn rollout<'f>(&self, fleet: &'f Fleet, json: bool) -> Rollout<'f> {
-        Rollout { fleet, json, dry_run: self.change.dry_run, yes: self.yes }
+        Rollout { yes: self.yes, ..self.change.rollout(fleet, json) }
     }
 
     pub fn run(&self, fleet: &Fleet, json: bool, work: Work<'_>) -> CliResult {
-        Ok(self.rollout(fleet, json).run(&probe(fleet, &self.change.selector)?, work))
+        Ok(self.rollout(fleet, json).run(&self.change.probe(fleet)?, work))
+    }
+
+    pub fn run_to(&self, goal: Goal<'_>, fleet: &Fleet, json: bool, step: Step<'_>) -> CliResult {
+        Ok(self.rollout(fleet, json).run_to(goal, &self.change.probe(fleet)?, step))
     }
 
     /// Like [`Self::run`], for a change that does not need the selected nodes to respond.
@@ -92,20 +126,52 @@ pub struct Rollout<'f> {
 }
 
 impl Rollout<'_> {
+    /// Runs a change that needs no verdict, such as a snapshot or a node's removal.
     pub fn run(&self, nodes: &[PerNode<'_, ()>], work: Work<'_>) -> Exit {
-        if self.dry_run || !self.yes {
-            let plan = self.pass(nodes, true, work);
-            let planned = successes(&plan).count();
-            if self.dry_run || planned == 0 || planned < successes(nodes).count() {
-                return print_results(&plan, self.json, || {
-                    if self.dry_run { format!("{DRY_RUN}\n") } else { String::new() }
-                });
-            }
-            if !confirm() {
-                return Exit::Usage;
-            }
+        self.review(nodes, work)
+            .unwrap_or_else(|| print_results(&self.pass(nodes, false, work), self.json, String::new))
+    }
+
+    /// Runs a change, and waits for its verdict. A verdict that is not done is the error of the last node that was changed.
+    pub fn run_to(&self, goal: Goal<'_>, nodes: &[PerNode<'_, ()>], step: Step<'_>) -> Exit {
+        let work: Work<'_> = &|runner, node| step(runner, node).map(drop);
+        let Some((last, ())) = successes(nodes).last() else { return self.run(nodes, work) };
+        if let Some(exit) = self.review(nodes, work) {
+            return exit;
         }
-        print_results(&self.pass(nodes, false, work), self.json, String::new)
+        let Goal { observer, timeout, is_stepwise } = goal;
+        let state = RefCell::new((Ending::begin(observer), Expectation::default(), None));
+        let results = self.pass(nodes, false, &|runner, node| {
+            let (ending, all, result) = &mut *state.borrow_mut();
+            let (own, progress) = (step(runner, node)?, |text: &str| runner.print(text));
+            *all = std::mem::take(all).and(own.clone());
+            let is_last = node.name == last.name;
+            let verdict = match (is_last, is_stepwise) {
+                (true, _) => ending.wait(all, timeout, progress),
+                (false, true) => ending.wait_for_step(&own, timeout, progress),
+                (false, false) => return Ok(()),
+            };
+            let error = verdict.error();
+            *result = (is_last || error.is_some()).then_some(verdict);
+            error.map_or(Ok(()), |(cause, remedy)| Err(NodeError::failed(node, cause, remedy)))
+        });
+        let (.., verdict) = state.into_inner();
+        print_results_with(&results, verdict.as_ref(), self.json, String::new)
+    }
+
+    /// Prints the steps of a dry run or of an unconfirmed change. Returns the exit code if the command ends here.
+    fn review(&self, nodes: &[PerNode<'_, ()>], work: Work<'_>) -> Option<Exit> {
+        if self.yes && !self.dry_run {
+            return None;
+        }
+        let plan = self.pass(nodes, true, work);
+        let planned = successes(&plan).count();
+        if self.dry_run || planned == 0 || planned < successes(nodes).count() {
+            return Some(print_results(&plan, self.json, || {
+                if self.dry_run { format!("{DRY_RUN}\n") } else { String::new() }
+            }));
+        }
+        (!confirm()).then_some(Exit::Usage)
     }
 
     fn pass<'n>(&self, nodes: &[PerNode<'n, ()>], dry_run: bool, work: Work<'_>) -> Vec<PerNode<'n, Value>> {

@@ -3,6 +3,7 @@
 use serde_json::json;
 use time::OffsetDateTime;
 
+use super::ending::RolloutEnding;
 use super::flags::rollout::{OverrideFlags, Pace};
 use super::prompt::confirm_rollout;
 use super::rollout::{Common, Control, DryRun, SourceFlags, rollback};
@@ -125,7 +126,7 @@ impl Options {
         })
     }
 
-    fn begin(&self, session: &Session, source: &str, cluster: Option<&Cluster>) -> Result<Exit, StepError> {
+    fn begin(&self, session: &Session, source: &str, cluster: Option<&Cluster>) -> CliResult {
         let (overrides, has_snapshot) = (&self.overrides.get(), self.source_flags.has_snapshot()?);
         let image = inspect(source, self.sums.as_deref())?;
         let kube = &session.kube;
@@ -171,6 +172,8 @@ impl Options {
         if !confirm_rollout(self.yes, session.console) {
             return Ok(Exit::Usage);
         }
+        let ending = RolloutEnding::begin(session, cluster, delivery.fleet.as_ref().ok())
+            .within(self.pace.health_timeout);
         if !self.stage_only {
             cri_socket::annotate_nodes(kube).and_then(|()| kube_proxy::pin_mode(kube)).map_err(refused)?;
         }
@@ -185,8 +188,11 @@ impl Options {
                     || recipients.iter().any(|name| name == node.name.as_str())
             });
         }
-        let exit = resume::watch_to_the_end(session, &upgrade_spec.plan.id, has_snapshot)?;
-        if self.stage_only && session.upgrade_state().is_ok_and(|it| it.state() == State::Done) {
+        let exit = ending.finish(&resume::watch_to_the_end(session, &upgrade_spec.plan.id, has_snapshot)?);
+        if self.stage_only
+            && exit == Exit::Done
+            && session.upgrade_state().is_ok_and(|it| it.state() == State::Done)
+        {
             session.console.print("next: run the same command without --stage-only");
         }
         Ok(exit)
@@ -216,9 +222,7 @@ impl Options {
         if self.dry_run {
             session.console.print(DRY_RUN);
         } else {
-            let status = Status::unneeded(&planned, &members);
-            session.console.event(&status);
-            session.summarize(&status);
+            session.summarize(&Status::unneeded(&planned, &members));
         }
         Ok(true)
     }

@@ -1,4 +1,6 @@
-//! Reboots, shuts down, resets, removes or rejoins one node, with the help of other nodes.
+//! Restarts, reboots, shuts down, resets, removes or rejoins one node, with the help of other nodes.
+//!
+//! A function after which the node stays in the cluster returns the evidence that its caller must await.
 
 pub mod adopted;
 pub mod pods;
@@ -9,15 +11,20 @@ use std::time::Duration;
 
 use crate::client::node_api::results::successes;
 use crate::client::node_api::{Cause, Fleet, NodeError, Runner, etcd, reports};
+use crate::health::done::Expectation;
 use crate::project::cluster_file::Node;
 use model::node_api::call::View;
-use model::node_api::operation::Operation;
-use model::node_api::views::NodeStatus;
+use model::node_api::operation::{Operation, SERVICES};
+use model::node_api::views::{Fault, FaultKind, NodeStatus};
+use model::paths::unit;
+use model::role::components::Component;
 use model::role::types::RoleName;
+use model::status::State;
 
 /// A node ends an operation that takes much longer.
 pub const MAX_DRAIN_TIMEOUT: Duration = Duration::from_secs(3 * 3600);
-const REJOIN_TIMEOUT: Duration = Duration::from_secs(900);
+const AGENT: &str = "kindling";
+const STATIC_PODS: &[&str] = SERVICES.split_at(SERVICES.len() - 4).1;
 const AFTER_REMOVAL: &str =
     "next: delete the VM and its seed disk, and remove the node from the cluster file";
 
@@ -35,12 +42,21 @@ pub struct Power {
     pub timeout: Duration,
 }
 
-/// Returns the healthiest control plane node, preferably another one than `target`.
+/// Whether a control plane node or a load balancer serves the Kubernetes API. Its other faults, such as a full data disk
+/// or a dead DNS server, do not matter for that.
+fn serves_api(status: &NodeStatus) -> bool {
+    let servers = [Component::ApiServer.name(), unit::HAPROXY, unit::NGINX, unit::KEEPALIVED];
+    let is_down = |fault: &Fault| servers.contains(&fault.name.as_str()) || fault.kind == FaultKind::Runtime;
+    status.agent == Some(State::Done) && !status.faults.iter().any(is_down)
+}
+
+/// Returns a control plane node whose API server is the most likely to work, preferably another one than `target`.
 fn control_plane<'f>(fleet: &'f Fleet, target: &Node) -> Result<&'f Node, NodeError> {
     let results = reports::collect(fleet, &Vec::from_iter(fleet.cluster.with_role(RoleName::ControlPlane)));
-    let best = successes(&results)
-        .filter(|(_, status)| status.joined)
-        .min_by_key(|(node, status)| (status.faults.len(), node.name == target.name));
+    let best = successes(&results).filter(|(_, status)| status.joined).min_by_key(|(node, status)| {
+        let has_etcd_fault = status.faults.iter().any(|it| it.name == Component::Etcd.name());
+        (!serves_api(status), has_etcd_fault, node.name == target.name)
+    });
     best.map(|(node, _)| node).ok_or_else(|| {
         NodeError::failed(
             target,
@@ -97,8 +113,7 @@ impl Power {
         }
         let results =
             fleet.each(&Vec::from_iter(fleet.cluster.with_role(node.role)), |it| fleet.get(it, View::Status));
-        let ready =
-            successes(&results).filter(|(_, status)| reports::is_ready(status)).map(|(it, _)| &it.name);
+        let ready = successes(&results).filter(|(_, status)| serves_api(status)).map(|(it, _)| &it.name);
         if results.len() > 1 && ready.eq([&node.name]) {
             let remedy = "repair another one first. To accept an outage of the Kubernetes API, add --force";
             return Err(NodeError::failed(
@@ -110,23 +125,38 @@ impl Power {
         Ok(())
     }
 
-    pub fn reboot(&self, runner: &Runner<'_>, node: &Node) -> Result<(), NodeError> {
+    pub fn reboot(&self, runner: &Runner<'_>, node: &Node) -> Result<Expectation, NodeError> {
         self.check_redundancy(runner.fleet, node)?;
         let before = self.drain.drain_and_run(runner, node, Operation::Reboot { force: self.force })?;
         // A node that has been reset has no API after its reboot.
-        if runner.dry_run || (before.agent.is_none() && !before.joined) {
-            return Ok(());
-        }
-        runner.report(node, "waiting for the reboot");
-        reports::wait(
-            runner.fleet,
-            &[node],
-            self.timeout,
-            |it| it.as_ref().is_ok_and(|it| it.boot_id != before.boot_id),
-            |_| {},
-        )?;
-        runner.wait_until_ready(&[node], self.timeout)
+        let is_reset = before.agent.is_none() && !before.joined;
+        Ok(if is_reset {
+            Expectation::default().excusing(node.name.as_str())
+        } else {
+            Expectation::reboot([node])
+        })
     }
+}
+
+pub fn restart(
+    runner: &Runner<'_>,
+    node: &Node,
+    service: &str,
+    force: bool,
+) -> Result<Expectation, NodeError> {
+    runner.run(node, Operation::Restart { service: service.into(), force })?;
+    Ok(match service {
+        // An external etcd is a unit.
+        _ if node.role == RoleName::ControlPlane && STATIC_PODS.contains(&service) => {
+            Expectation::restart_container(node, service)
+        }
+        AGENT => Expectation::restart_unit(node, service).and(Expectation::ready([node])),
+        _ => Expectation::restart_unit(node, service),
+    })
+}
+
+pub fn update_kubelet(runner: &Runner<'_>, node: &Node) -> Result<Expectation, NodeError> {
+    runner.run(node, Operation::UpdateKubelet).map(|()| Expectation::restart_unit(node, unit::KUBELET))
 }
 
 pub fn reset(runner: &Runner<'_>, node: &Node, drain: &Drain, force: bool) -> Result<(), NodeError> {
@@ -186,17 +216,14 @@ pub fn remove_gone(runner: &Runner<'_>, node: &Node) -> Result<(), NodeError> {
     Ok(())
 }
 
-pub fn rejoin(runner: &Runner<'_>, node: &Node) -> Result<(), NodeError> {
+pub fn rejoin(runner: &Runner<'_>, node: &Node) -> Result<Expectation, NodeError> {
     let has_joined = runner.fleet.get::<NodeStatus>(node, View::Status)?.joined;
     let (peer, view) = etcd::with_quorum(runner.fleet, Some(node))?;
     runner.run(node, Operation::Rejoin { peer: peer.address.ip() })?;
-    if runner.dry_run {
-        return Ok(());
-    }
-    if let Some(status) = view.status.filter(|_| node.role.runs_kubelet() && has_joined) {
+    if let Some(status) = view.status.filter(|_| !runner.dry_run && node.role.runs_kubelet() && has_joined) {
         runner.run(node, Operation::FollowRestore { etcd_cluster: status.cluster_id })?;
     }
-    runner.wait_until_ready(&[node], REJOIN_TIMEOUT)
+    Ok(Expectation::ready([node]).and(Expectation::defrag([node])))
 }
 
 /// Refuses while another member may be about to start the restored cluster.

@@ -76,7 +76,13 @@ impl Rotator<'_> {
     pub fn session(&self, secrets: &Secrets) -> Result<Session, CliError> {
         let config = kubernetes::owner_kubeconfig(self.cluster, secrets)?;
         let kube = kubernetes::connect(&config, Some(self.cluster))?;
-        Ok(Session { kube, key: AdminKey::of(config), console: self.console, durations: None })
+        Ok(Session {
+            kube,
+            key: AdminKey::of(config.clone()),
+            config,
+            console: self.console,
+            durations: None,
+        })
     }
 
     /// Changes the secrets file, unless another command has changed its keys since `seen` was read.

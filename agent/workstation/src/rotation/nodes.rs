@@ -9,13 +9,15 @@ use serde::Deserialize;
 use super::{Rotator, phase};
 use crate::client::diff::{Diff, NodeDiff};
 use crate::client::keys::{Keys, REPAIR_ORDER};
-use crate::client::kubernetes::refused;
+use crate::client::kubernetes::{self, refused};
 use crate::client::ledger::{self, Owner};
 use crate::client::node_api::{Fleet, Runner};
 use crate::client::rollout::launch::Launch;
 use crate::client::rollout::overrides::Overrides;
 use crate::client::rollout::refusal::{Reason, Refusal};
 use crate::client::{connector, trial};
+use crate::health::Observer;
+use crate::health::done::{Ending, Expectation};
 use crate::project::cluster_file::Node;
 use crate::project::secrets::Secrets;
 use host::api::objects;
@@ -27,7 +29,7 @@ use model::ledger::history::Origin;
 use model::node_api::call::View;
 use model::role::types::RoleName;
 use model::text::output::short_list;
-use model::upgrade::{EXTENDED_WORK_PLAN_VERSION, Phase, Plan, Target, Work};
+use model::upgrade::{EXTENDED_WORK_PLAN_VERSION, Phase, Plan, State, Target, Work};
 
 /// A rollout is repeated after a power cut, or if a kubelet has obtained a certificate from the other CA meanwhile.
 const MAX_ROLLOUTS: usize = 5;
@@ -178,7 +180,9 @@ impl Rotator<'_> {
             launch.check_idle()?;
             trial::stage(fleet, |node| self.keys(secrets).config(node), &diff, &plan.id, false)?;
             let changes = Vec::from_iter(plan.rotation.iter().map(|phase| format!("phase {phase}")));
-            is_due = launch.run(plan, Origin { changes, ..ledger::origin() })?.is_some();
+            let status = launch.run(plan, Origin { changes, ..ledger::origin() })?;
+            launch.session.summarize(&status);
+            is_due = status.state != State::Done;
             if is_due {
                 self.wait_after_power_cut(fleet, secrets, &diff.new_nodes)?;
             }
@@ -199,13 +203,32 @@ impl Rotator<'_> {
             return Err(CliError::new(Exit::Failed, "the rotation is unfinished", CONTINUE_REMEDY));
         }
         self.console.print("continuing when the nodes are ready");
-        self.wait_until_ready(fleet, absent)
+        self.await_nodes(fleet, secrets, absent)
     }
 
-    fn wait_until_ready(&self, fleet: &Fleet, absent: &[String]) -> Result<(), CliError> {
-        let mut nodes = self.included();
-        nodes.retain(|node| !absent.contains(&node.name.to_string()));
-        Ok(Runner::new(fleet, false, self.console.json).wait_until_ready(&nodes, READY_TIMEOUT)?)
+    /// Returns the nodes that take part, without those in `absent`, which have not joined.
+    pub fn members(&self, absent: &[String]) -> Vec<&Node> {
+        self.included().into_iter().filter(|node| !absent.contains(&node.name.to_string())).collect()
+    }
+
+    /// `fleet` must have the keys of `secrets`.
+    pub fn observer<'f>(&self, fleet: &'f Fleet, secrets: &Secrets) -> Observer<'f> {
+        // An expired CA cannot issue a kubeconfig.
+        Observer::new(kubernetes::owner_kubeconfig(self.cluster, secrets).ok(), None, Some(fleet))
+    }
+
+    /// Waits until the next rollout can start.
+    fn await_nodes(&self, fleet: &Fleet, secrets: &Secrets, absent: &[String]) -> Result<(), CliError> {
+        let (mut ending, expectation) =
+            (Ending::begin(self.observer(fleet, secrets)), Expectation::resumable(self.members(absent)));
+        let verdict = ending.wait(&expectation, READY_TIMEOUT, |text: &str| self.console.print(text));
+        verdict.error().map_or(Ok(()), |(cause, remedy)| {
+            Err(CliError::new(
+                Exit::Failed,
+                cause,
+                format!("{remedy}. Then repeat this command, which continues the rotation"),
+            ))
+        })
     }
 
     /// Changes one node at a time without Kubernetes, which an expired CA has stopped.
@@ -221,6 +244,6 @@ impl Rotator<'_> {
                 keys.apply(&runner, None, (node, comparison), true)?;
             }
         }
-        self.wait_until_ready(fleet, &absent)
+        self.await_nodes(fleet, secrets, &absent)
     }
 }

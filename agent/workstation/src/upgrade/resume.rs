@@ -9,28 +9,24 @@ use crate::client::kubernetes::refused;
 use crate::client::node_api::Fleet;
 use crate::client::rollout::overrides::Overrides;
 use crate::client::rollout::session::Session;
+use crate::client::rollout::status::Status;
 use crate::client::rollout::{missing_tools, unhealthy, watch};
 use crate::console;
 use host::api::objects::Pod;
 use host::api::read::Reader;
 use host::download::FILE_SCHEME;
 use host::error::StepError;
-use model::error::Exit;
 use model::role::types::RoleName;
 use model::upgrade::{NodeStatus, Plan, State};
 
-/// Resumes a paused or stopped rollout.
-///
-/// If `source` is given, the command then watches the upgrade until it finishes or stops. It cannot exit earlier,
-/// because it may be serving the image to the nodes.
+/// Resumes a paused or stopped rollout, and returns its ID. A dry run returns `None`.
 pub fn resume(
     session: &Session,
     source: Option<&str>,
     delivery: &Delivery,
     overrides: &Overrides,
-    has_snapshot: bool,
     dry_run: bool,
-) -> Result<Exit, StepError> {
+) -> Result<Option<String>, StepError> {
     let upgrade_state = session.prepare_resume(overrides)?;
     let mut plan = upgrade_state.upgrade_spec.plan.clone();
     let sums = Some(upgrade_state.upgrade_spec.plan.source.sums.as_str());
@@ -70,14 +66,14 @@ pub fn resume(
         unhealthy::describe(&plan.unhealthy).for_each(console::warn);
     }
     if dry_run {
-        return session.report_dry_run(&format!("resume the {}", plan.title()));
+        return session.report_dry_run(&format!("resume the {}", plan.title())).map(|_| None);
     }
     cri_socket::annotate_nodes(&session.kube).map_err(refused)?;
     session.run_again(&upgrade_state, plan.clone())?;
     if let Ok(fleet) = &delivery.fleet {
         wake_members(fleet, &members, &plan);
     }
-    if source.is_some() { watch_to_the_end(session, &plan.id, has_snapshot) } else { session.accepted() }
+    Ok(Some(plan.id))
 }
 
 /// Notifies the nodes of `plan` that it is running. A skipped worker is omitted, because it may not respond.
@@ -89,7 +85,7 @@ pub fn wake_members(fleet: &Fleet, members: &[NodeStatus], plan: &Plan) {
 }
 
 /// `has_snapshot` is set if the operator has a snapshot that may replace those of the nodes; see [`missing_tools`].
-pub fn watch_to_the_end(session: &Session, id: &str, has_snapshot: bool) -> Result<Exit, StepError> {
+pub fn watch_to_the_end(session: &Session, id: &str, has_snapshot: bool) -> Result<Status, StepError> {
     let mut status = session.watch(Some(id))?;
     while has_snapshot && status.state == State::Stopped {
         let stopped = session.prepare_resume(&Overrides::default())?;
@@ -105,5 +101,5 @@ pub fn watch_to_the_end(session: &Session, id: &str, has_snapshot: bool) -> Resu
         session.run_again(&stopped, spec.plan.clone())?;
         status = session.watch(Some(id))?;
     }
-    Ok(session.summarize(&status))
+    Ok(status)
 }

@@ -5,6 +5,7 @@ use time::OffsetDateTime;
 use super::overrides::Overrides;
 use super::refusal::{Reason, Refusal, in_progress, two_control_plane_nodes};
 use super::session::{Session, overtaken};
+use super::status::Status;
 use super::store::Base;
 use super::{RolloutOptions, seconds, unhealthy};
 use crate::client::kubernetes::refused;
@@ -23,7 +24,7 @@ use model::error::{CliError, Exit};
 use model::ledger::history::Origin;
 use model::node_api::Id;
 use model::role::types::RoleName;
-use model::upgrade::{DesiredState, Machine, Phase, Plan, State, Targets, UpgradeSpec, Work};
+use model::upgrade::{DesiredState, Machine, Phase, Plan, Targets, UpgradeSpec, Work};
 
 pub struct Launch<'a> {
     pub session: Session,
@@ -186,8 +187,8 @@ impl<'a> Launch<'a> {
         self.fleet.wake(|node| is_needed(node) && included.iter().any(|it| it.name == node.name));
     }
 
-    /// Starts the rollout, and watches it. Returns the exit code if the rollout has stopped or was aborted.
-    pub fn run(&self, mut plan: Plan, origin: Origin) -> Result<Option<Exit>, StepError> {
+    /// Starts the rollout, and watches it. Returns its last status, which has not been summarized.
+    pub fn run(&self, mut plan: Plan, origin: Origin) -> Result<Status, StepError> {
         if plan.targets.values().any(|target| target.class > Class::Reload) {
             plan.unhealthy = unhealthy::find(&self.session.kube.list::<Pod>(None).map_err(refused)?);
             unhealthy::describe(&plan.unhealthy).for_each(console::warn);
@@ -203,8 +204,6 @@ impl<'a> Launch<'a> {
             .console
             .print(format!("started the {}; it continues if this command exits", spec.plan.title()));
         self.wake(|node| node.role != RoleName::Worker || spec.plan.includes(node.name.as_str()));
-        let status = self.session.watch(Some(&spec.plan.id))?;
-        self.session.console.print(status.summary());
-        Ok((status.state != State::Done).then_some(Exit::Failed))
+        self.session.watch(Some(&spec.plan.id))
     }
 }

@@ -10,6 +10,7 @@ use super::store::{self, Base};
 use super::{seconds, stall, watch};
 use crate::client::kubernetes::{AdminKey, refused};
 use crate::console::Console;
+use host::api::kubeconfig::Kubeconfig;
 use host::api::objects::Patch;
 use host::api::read::Reader;
 use host::api::setup_record::{self, ADOPTED, ROTATION};
@@ -25,6 +26,7 @@ use time::OffsetDateTime;
 
 pub struct Session {
     pub kube: Kube,
+    pub config: Kubeconfig,
     pub key: AdminKey,
     pub console: Console,
     /// The file with the durations of the cluster's last upgrade, if there is a cluster directory.
@@ -212,7 +214,11 @@ impl Session {
         watch::watch(&self.kube, &mut Report::new(self.console, self.durations.as_deref()), id)
     }
 
+    /// Prints the result of [`Self::watch`], without a verdict.
     pub fn summarize(&self, status: &Status) -> Exit {
+        if status.state == State::Done {
+            self.console.event(status);
+        }
         self.console.print(status.summary());
         status.exit()
     }

@@ -35,7 +35,7 @@ struct NodeDetail {
 #[derive(Debug, PartialEq, Serialize)]
 pub struct Status {
     version: u32,
-    work: Work,
+    pub work: Work,
     #[serde(skip)]
     title: String,
     /// Replaces the usual advice for a stopped upgrade.
@@ -50,6 +50,12 @@ pub struct Status {
     /// A human-readable description of each node's upgrade progress, keyed by node name.
     pub nodes: BTreeMap<String, String>,
     node_states: BTreeMap<String, NodeDetail>,
+    /// The nodes that the rollout changes, and that must be ready at its end.
+    #[serde(skip)]
+    pub changed: Vec<String>,
+    /// The workers that the operator has passed to `--skip`.
+    #[serde(skip)]
+    pub left_out: Vec<String>,
     // Earlier releases printed these keys instead of `state` and `message`. They are kept for compatibility.
     phase: Phase,
     wish: DesiredState,
@@ -86,8 +92,18 @@ impl Status {
             state: member.node_state(upgrade_spec),
             reason: failure(member),
         };
+        let plan = &upgrade_spec.plan;
+        // A rollback leaves a node behind that it cannot reach, and names it in `message`.
+        let is_changed = |member: &&NodeStatus| {
+            plan.work != Work::Stage
+                && plan.includes(&member.name)
+                && !member.is_skipped(plan)
+                && (member.ready || !plan.is_rollback)
+        };
         Self {
             version: 1,
+            changed: members.iter().filter(is_changed).map(|it| it.name.clone()).collect(),
+            left_out: plan.skip.iter().cloned().collect(),
             work: upgrade_spec.plan.work,
             title: upgrade_spec.plan.title(),
             way_forward: super::missing_tools::find(upgrade_spec, members).map(super::missing_tools::explain),

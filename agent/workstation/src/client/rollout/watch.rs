@@ -33,7 +33,8 @@ pub fn members(kube: &Kube, upgrade_state: &UpgradeState) -> Result<Vec<NodeStat
 /// Prints each node's status changes until the rollout `id` finishes or stops, and returns the final status. Without
 /// `id`, watches the rollout that the cluster has now. Never reports the result of another rollout.
 ///
-/// In JSON mode, the complete status is printed after every change.
+/// In JSON mode, the complete status is printed after every change. The state `done` is left to the caller, who
+/// adds the verdict.
 pub(super) fn watch(kube: &Kube, report: &mut Report<'_>, id: Option<&str>) -> Result<Status, StepError> {
     let (mut id, console) = (id.map(str::to_owned), report.console);
     // Use a short timeout: a request may be routed to a node that has just gone down, and the next poll retries it.
@@ -52,10 +53,10 @@ pub(super) fn watch(kube: &Kube, report: &mut Report<'_>, id: Option<&str>) -> R
                 .and_then(|it| it.previous.as_ref())
                 .filter(|(last, _)| last == id)
                 .map(|(_, it)| *it);
-            let status =
-                printed.filter(|_| outcome == Some(State::Done)).ok_or_else(|| replaced(outcome))?.finished();
-            console.event(&status);
-            return Ok(status);
+            return Ok(printed
+                .filter(|_| outcome == Some(State::Done))
+                .ok_or_else(|| replaced(outcome))?
+                .finished());
         }
         let status = state.and_then(|upgrade_state| match upgrade_state {
             Some(upgrade_state) => {
@@ -78,7 +79,7 @@ pub(super) fn watch(kube: &Kube, report: &mut Report<'_>, id: Option<&str>) -> R
         match status {
             Ok(status) => {
                 (last_response, has_warned) = (Instant::now(), false);
-                if printed.as_ref() != Some(&status) {
+                if printed.as_ref() != Some(&status) && status.state != State::Done {
                     console.event(&status);
                 }
                 if status.exit() != Exit::Running {

@@ -6,8 +6,10 @@ use std::path::{Path, PathBuf};
 use super::ClusterFile;
 use crate::client::connector;
 use crate::client::kubernetes::{self, AdminKey};
+use crate::client::node_api::Fleet;
 use crate::client::rollout::session::Session;
-use crate::console::Console;
+use crate::console::{self, Console};
+use crate::health::Observer;
 use crate::project::cluster_file::Cluster;
 use crate::project::directory::CLUSTER_FILE;
 use host::api::kubeconfig::Kubeconfig;
@@ -60,12 +62,29 @@ impl ClusterAccess {
         kubernetes::connect(&config, cluster.as_ref())
     }
 
+    /// Returns the observer for a command that also works without a kubeconfig. It ignores `$KUBECONFIG`, whose cluster
+    /// may be another one.
+    pub fn observer<'f>(&self, fleet: &'f Fleet) -> Observer<'f> {
+        let has_own = self.kubeconfig.is_some() || self.file.directory().kubeconfig().exists();
+        let loaded = has_own.then(|| self.load()).and_then(|result| {
+            result
+                .inspect_err(|error| {
+                    console::warn(format!("continuing without the kubeconfig: {}", error.cause()))
+                })
+                .ok()
+        });
+        Observer::new(loaded.map(|(config, _)| config), None, Some(fleet))
+    }
+
     /// Connects to the endpoint, or to any control plane node.
     pub fn session(&self, json: bool) -> Result<(Session, Option<Cluster>), CliError> {
         let (config, cluster) = self.load()?;
         let kube = kubernetes::connect(&config, cluster.as_ref())?;
         let durations = cluster.as_ref().map(|it| self.file.directory().durations(&it.name));
-        Ok((Session { kube, key: AdminKey::of(config), console: Console { json }, durations }, cluster))
+        Ok((
+            Session { kube, key: AdminKey::of(config.clone()), config, console: Console { json }, durations },
+            cluster,
+        ))
     }
 
     /// The rendered kubeconfig takes precedence over `$KUBECONFIG`: that variable often selects another cluster, and the

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::client::node_api::Fleet;
-use crate::commands::flags::{ClusterAccess, ClusterFile};
-use crate::commands::rolling::{Confirmed, Work};
+use crate::commands::flags::ClusterAccess;
+use crate::commands::rolling::{Confirmed, Goal};
 use crate::lifecycle::pods::PodGuard;
 use crate::lifecycle::{self, Drain, Power};
 use host::api::disruption::Absence;
@@ -46,20 +46,24 @@ impl PowerFlags {
         Power { drain: self.drain.get(), force: self.force, timeout: self.timeout }
     }
 
-    /// Runs `work` for each selected node, after the prediction of its drain.
-    pub fn run(
-        &self,
-        file: ClusterFile,
-        fleet: &Fleet,
-        json: bool,
-        absence: Absence,
-        work: Work<'_>,
-    ) -> CliResult {
-        let access = ClusterAccess { file, kubeconfig: None };
+    pub fn reboot(&self, access: &ClusterAccess, fleet: &Fleet, json: bool) -> CliResult {
         let (connect, selected) =
             (|| access.connect(), self.confirmed.change.selector.select(&fleet.cluster)?);
-        let guard = PodGuard::new(&selected, absence, !self.drain.no_drain, &connect);
-        self.confirmed
-            .run(fleet, json, &|runner, node| guard.check(runner, node).and_then(|()| work(runner, node)))
+        let guard = PodGuard::new(&selected, Absence::Brief, !self.drain.no_drain, &connect);
+        self.confirmed.run_to(
+            Goal::stepwise(access.observer(fleet), self.timeout),
+            fleet,
+            json,
+            &|runner, node| guard.check(runner, node).and_then(|()| self.get().reboot(runner, node)),
+        )
+    }
+
+    pub fn shut_down(&self, access: &ClusterAccess, fleet: &Fleet, json: bool) -> CliResult {
+        let (connect, selected) =
+            (|| access.connect(), self.confirmed.change.selector.select(&fleet.cluster)?);
+        let guard = PodGuard::new(&selected, Absence::Shutdown, !self.drain.no_drain, &connect);
+        self.confirmed.run(fleet, json, &|runner, node| {
+            guard.check(runner, node).and_then(|()| self.get().shut_down(runner, node))
+        })
     }
 }

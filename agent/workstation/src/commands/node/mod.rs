@@ -10,17 +10,19 @@ mod shutdown;
 
 use std::time::Duration;
 
-use crate::commands::flags::{Context, FleetAccess, Selector};
-use crate::commands::rolling::{Change, Confirmed};
+use crate::commands::flags::{ClusterAccess, Context, FleetAccess, Selector};
+use crate::commands::rolling::{Change, Confirmed, Goal};
 use crate::commands::snapshot::StoredFlags;
+use crate::health::done;
 use crate::lifecycle;
 use flags::PowerFlags;
-use host::api::disruption::Absence;
 use model::error::CliResult;
 use model::node_api::call::LogSource;
 use model::node_api::operation::{Operation, SERVICES};
 use model::text::duration;
 
+/// The time for a repaired node to run its agent again, and to become ready.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(900);
 const PRUNE_KEEPS: &str = "keeping the journal, the audit logs and all etcd snapshots; to remove them, pass --logs, --snapshots or --replaced";
 
 #[derive(clap::Args)]
@@ -166,9 +168,8 @@ impl Options {
     pub fn run(self, cx: &Context) -> CliResult {
         let (fleet, json) = (&self.access.connect()?, self.json);
         let view = inspect::Inspector { fleet, json };
-        let simply = |change: Change, operation: Operation| {
-            change.run(fleet, json, &|runner, node| runner.run(node, operation.clone()))
-        };
+        let access = ClusterAccess { file: self.access.file, kubeconfig: None };
+        let stepwise = |timeout| Goal::stepwise(access.observer(fleet), timeout);
         match self.command {
             Command::Status { selector, steps: false } => view.status(&selector),
             Command::Status { selector, steps: true } => view.steps(&selector),
@@ -198,24 +199,28 @@ impl Options {
             Command::Operations(selector) => view.table(&selector, &inspect::OPERATIONS),
             Command::Cancel(cancel) => cancel.run(fleet, json),
             Command::Restart { service, change, force } => {
-                simply(change, Operation::Restart { service, force })
-            }
-            Command::Reboot(flags) => {
-                flags.run(self.access.file, fleet, json, Absence::Brief, &|runner, node| {
-                    flags.get().reboot(runner, node)
+                change.run_to(stepwise(done::TIMEOUT), fleet, json, &|runner, node| {
+                    lifecycle::restart(runner, node, &service, force)
                 })
             }
-            Command::Shutdown(flags) => shutdown::run(&flags, self.access.file, fleet, json),
-            Command::Reset { flags, force } => flags.reset(self.access.file, fleet, json, force),
-            Command::Remove { flags, gone } => flags.remove(self.access.file, fleet, json, gone),
-            Command::Rejoin(confirmed) => confirmed.run(fleet, json, &lifecycle::rejoin),
+            Command::Reboot(flags) => flags.reboot(&access, fleet, json),
+            Command::Shutdown(flags) => shutdown::run(&flags, &access, fleet, json),
+            Command::Reset { flags, force } => flags.reset(access.file, fleet, json, force),
+            Command::Remove { flags, gone } => flags.remove(access.file, fleet, json, gone),
+            Command::Rejoin(confirmed) => {
+                confirmed.run_to(stepwise(REPAIR_TIMEOUT), fleet, json, &lifecycle::rejoin)
+            }
             Command::Unfence { change, force } => {
                 change.run(fleet, json, &|runner, node| lifecycle::unfence(runner, node, force))
             }
-            Command::RenewCerts(renew) => renew.run(cx, &self.access.file, fleet, json),
-            Command::TakeSnapshot(change) => simply(change, Operation::TakeSnapshot),
+            Command::RenewCerts(renew) => renew.run(cx, &access, fleet, json),
+            Command::TakeSnapshot(change) => {
+                change.run(fleet, json, &|runner, node| runner.run(node, Operation::TakeSnapshot))
+            }
             Command::FetchSnapshot(fetch) => fetch.run(fleet, json),
-            Command::UpdateKubelet(change) => simply(change, Operation::UpdateKubelet),
+            Command::UpdateKubelet(change) => {
+                change.run_to(stepwise(done::TIMEOUT), fleet, json, &lifecycle::update_kubelet)
+            }
         }
     }
 }

@@ -3,28 +3,26 @@
 //! With the secrets file, the command first repairs what a node cannot: a worker's expired certificate, and the keys of a
 //! node that has missed a rotation.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use time::OffsetDateTime;
 
+use super::REPAIR_TIMEOUT;
 use crate::client::keys::{Keys, REPAIR_ORDER};
 use crate::client::node_api::{Fleet, NodeError, Runner};
 use crate::client::{connector, ledger};
-use crate::commands::flags::{ClusterFile, Context, SecretsFlags};
-use crate::commands::rolling::Change;
+use crate::commands::flags::{ClusterAccess, ClusterFile, Context, SecretsFlags};
+use crate::commands::rolling::{Change, Goal};
 use crate::console::{self, Console};
+use crate::health::done::Expectation;
 use crate::project::cluster_file::Node;
 use crate::project::directory::KUBECONFIG;
 use crate::project::secrets::sealed::SecretsFile;
 use crate::project::secrets::{Expired, Secrets, change, kubeconfig};
-use model::error::{CliError, CliResult, Exit};
+use model::error::{CliError, CliResult};
 use model::node_api::operation::Operation;
 use model::pki;
 use model::role::types::RoleName;
-
-const READY_TIMEOUT: Duration = Duration::from_secs(900);
 
 #[derive(clap::Args)]
 pub struct RenewCerts {
@@ -38,8 +36,8 @@ pub struct RenewCerts {
 }
 
 impl RenewCerts {
-    pub fn run(&self, cx: &Context, cluster_file: &ClusterFile, fleet: &Fleet, json: bool) -> CliResult {
-        let file = self.secrets.file_in(cx, &cluster_file.directory());
+    pub fn run(&self, cx: &Context, access: &ClusterAccess, fleet: &Fleet, json: bool) -> CliResult {
+        let file = self.secrets.file_in(cx, &access.file.directory());
         let secrets = self.load(&file)?;
         let keys =
             secrets.as_ref().filter(|it| is_current(fleet, it)).map(|it| Keys::new(&fleet.cluster, it));
@@ -51,27 +49,20 @@ impl RenewCerts {
                 *probe = Ok(());
             }
         }
-        let repaired = RefCell::new(Vec::new());
-        let exit = self.change.run_on(fleet, json, &nodes, &|runner, node| {
+        if let Some(secrets) = secrets.clone().filter(|_| !self.change.dry_run) {
+            renew_admin(&file, secrets, &access.file, Console { json })?;
+        }
+        let goal = Goal::together(access.observer(fleet), REPAIR_TIMEOUT);
+        Ok(self.change.rollout(fleet, json).run_to(goal, &nodes, &|runner, node| {
             let repair = |keys| self.repair(runner, keys, previous.get(&node.name), node);
             if keys.as_ref().map_or(Ok(false), repair)? {
-                repaired.borrow_mut().push(node.name.clone());
-                return Ok(());
+                return Ok(Expectation::ready([node]));
             }
-            runner.run(node, Operation::RenewCerts { force: self.force })
-        });
-        if self.change.dry_run {
-            return Ok(exit);
-        }
-        if let Some(secrets) = secrets {
-            renew_admin(&file, secrets, cluster_file, Console { json })?;
-        }
-        let repaired =
-            Vec::from_iter(fleet.cluster.nodes.iter().filter(|it| repaired.borrow().contains(&it.name)));
-        if exit == Exit::Done {
-            Runner::new(fleet, false, json).wait_until_ready(&repaired, READY_TIMEOUT)?;
-        }
-        Ok(exit)
+            // The cluster may stay down until other nodes have been repaired.
+            runner
+                .run(node, Operation::RenewCerts { force: self.force })
+                .map(|()| Expectation::responds([node]))
+        }))
     }
 
     /// A colleague has no secrets file, or cannot decrypt it.

@@ -5,23 +5,21 @@ use serde_json::json;
 use super::flags::PowerFlags;
 use crate::client::node_api::results::{PerNode, successes};
 use crate::client::node_api::{Fleet, NodeError, Runner};
-use crate::commands::flags::ClusterFile;
+use crate::commands::flags::ClusterAccess;
 use crate::commands::output::print_results;
 use crate::commands::prompt::confirm;
 use crate::commands::rolling::Confirmed;
 use crate::console;
-use host::api::disruption::Absence;
 use model::error::{CliResult, Exit};
 use model::text::output::DRY_RUN;
 
-pub(super) fn run(flags: &PowerFlags, file: ClusterFile, fleet: &Fleet, json: bool) -> CliResult {
+pub(super) fn run(flags: &PowerFlags, access: &ClusterAccess, fleet: &Fleet, json: bool) -> CliResult {
     let (Confirmed { change, yes }, power) = (&flags.confirmed, flags.get());
     let probed = change.probe(fleet)?;
     let nodes = Vec::from_iter(successes(&probed).map(|(node, ())| node));
     if !change.selector.all {
         power.check_together(fleet, &nodes)?;
-        return flags
-            .run(file, fleet, json, Absence::Shutdown, &|runner, node| power.shut_down(runner, node));
+        return flags.shut_down(access, fleet, json);
     }
     let pass = |dry_run| -> Result<Vec<PerNode<'_, _>>, NodeError> {
         let runner = Runner::new(fleet, dry_run, json);

@@ -10,13 +10,14 @@ use crate::client::node_api::Fleet;
 use crate::client::rollout::missing_tools;
 use crate::client::rollout::overrides::Overrides;
 use crate::client::rollout::session::Session;
+use crate::commands::ending::RolloutEnding;
 use crate::commands::flags::rollout::OverrideFlags;
 use crate::commands::flags::{ClusterAccess, CredentialFlag};
 use crate::commands::upgraded_version;
 use crate::console::Console;
 use crate::project::cluster_file::Cluster;
 use crate::upgrade::delivery::Delivery;
-use crate::upgrade::resume::resume;
+use crate::upgrade::resume::{resume, watch_to_the_end};
 use host::error::StepError;
 use model::error::{CliResult, Exit};
 
@@ -41,15 +42,16 @@ pub(super) struct Common {
 }
 
 impl Common {
-    /// Runs `command`. If it succeeds and an upgrade has finished, updates the cluster file, or says how to.
+    /// Runs `command`. If an upgrade has then finished, updates the cluster file, or says how to.
     pub fn in_session(
         &self,
         may_edit: bool,
-        command: impl FnOnce(&Session, Option<&Cluster>) -> Result<Exit, StepError>,
+        command: impl FnOnce(&Session, Option<&Cluster>) -> CliResult,
     ) -> CliResult {
         let (session, cluster) = &self.access.session(self.json)?;
         let exit = command(session, cluster.as_ref())?;
-        if exit == Exit::Done {
+        // The cluster has its new version even if the verdict has a finding.
+        if matches!(exit, Exit::Done | Exit::Failed) {
             upgraded_version::record(session, &self.access, cluster.as_ref(), may_edit);
         }
         Ok(exit)
@@ -138,15 +140,33 @@ impl Options {
 impl Control {
     pub fn run(&self, common: &Common) -> CliResult {
         let may_edit = matches!(self, Self::Resume { mode: DryRun { dry_run: false }, .. });
-        common.in_session(may_edit, |session, _| match self {
-            Self::Status => session.status(),
-            Self::Watch => session.watch_to_the_end(None),
-            Self::Pause(mode) => session.pause(mode.dry_run),
-            Self::Abort(mode) => session.abort(mode.dry_run),
+        common.in_session(may_edit, |session, cluster| match self {
+            Self::Status => Ok(session.status()?),
+            Self::Watch => {
+                let fleet = common.fleet();
+                let state = session.upgrade_state()?;
+                let ending = RolloutEnding::join(session, &state, cluster, fleet.as_ref().ok())?;
+                Ok(ending.finish(&session.watch(Some(&state.upgrade_spec.plan.id))?))
+            }
+            Self::Pause(mode) => Ok(session.pause(mode.dry_run)?),
+            Self::Abort(mode) => Ok(session.abort(mode.dry_run)?),
             Self::Resume { source, source_flags, overrides, mode } => {
                 let (overrides, has_snapshot) = (&overrides.get(), source_flags.has_snapshot()?);
                 let delivery = source_flags.delivery(common, overrides);
-                resume(session, source.as_deref(), &delivery, overrides, has_snapshot, mode.dry_run)
+                match resume(session, source.as_deref(), &delivery, overrides, mode.dry_run)? {
+                    None => Ok(Exit::Done),
+                    // This command may be serving the image to the nodes, so it cannot exit earlier.
+                    Some(id) if source.is_some() => {
+                        let ending = RolloutEnding::join(
+                            session,
+                            &session.upgrade_state()?,
+                            cluster,
+                            delivery.fleet.as_ref().ok(),
+                        )?;
+                        Ok(ending.finish(&watch_to_the_end(session, &id, has_snapshot)?))
+                    }
+                    Some(_) => Ok(session.accepted()?),
+                }
             }
         })
     }

@@ -12,6 +12,7 @@ use crate::client::rollout::session::Session;
 use crate::client::rollout::status::Status;
 use crate::client::rollout::store::Base;
 use crate::client::rollout::watch;
+use crate::commands::ending::RolloutEnding;
 use crate::commands::prompt::confirm_rollout;
 use crate::console;
 use crate::project::cluster_file::Cluster;
@@ -23,7 +24,7 @@ use host::api::kept;
 use host::api::read::Reader;
 use host::api::upgrade::{node_status, read};
 use host::error::StepError;
-use model::error::Exit;
+use model::error::{CliResult, Exit};
 use model::text::output::DRY_RUN;
 use model::upgrade::{NO_ROLLBACK_REMEDY, NodeStatus, Plan};
 
@@ -34,7 +35,7 @@ pub fn run(
     overrides: &Overrides,
     yes: bool,
     dry_run: bool,
-) -> Result<Exit, StepError> {
+) -> CliResult {
     let kube = &session.kube;
     let current = read(kube).map_err(refused)?;
     session.check_can_upgrade()?;
@@ -54,10 +55,10 @@ pub fn run(
 
     let mut spec = match plan_rollback(&observation, OffsetDateTime::now_utc())? {
         Decision::Start(spec) => spec,
-        Decision::Abort => return session.abort(dry_run),
+        Decision::Abort => return Ok(session.abort(dry_run)?),
         Decision::Nothing(why) => {
             session.console.print(format!("nothing to roll back: {why}"));
-            return if session.console.json { session.accepted() } else { Ok(Exit::Done) };
+            return if session.console.json { Ok(session.accepted()?) } else { Ok(Exit::Done) };
         }
     };
     overrides.apply(&mut spec.plan);
@@ -80,11 +81,12 @@ pub fn run(
     if !confirm_rollout(yes, session.console) {
         return Ok(Exit::Usage);
     }
+    let ending = RolloutEnding::begin(session, cluster, fleet.as_ref().ok());
     session.store(&spec, &ledger::origin(), &Base::of(current.as_ref()))?;
     if let Ok(fleet) = fleet {
         resume::wake_members(fleet, members, &spec.plan);
     }
-    resume::watch_to_the_end(session, &spec.plan.id, false)
+    Ok(ending.finish(&session.watch(Some(&spec.plan.id))?))
 }
 
 fn check_and_print(session: &Session, plan: &Plan) -> Result<(), StepError> {

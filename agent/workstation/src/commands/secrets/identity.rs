@@ -12,10 +12,12 @@ use crate::client::disruption::NO_EFFECT;
 use crate::client::ledger::{self, Owner};
 use crate::client::node_api::old_agents;
 use crate::commands::completion;
+use crate::commands::ending::{check_verdict, print_verdict};
 use crate::commands::flags::rollout::{Pace, print_checks};
 use crate::commands::flags::{Context, Inputs, load_inputs};
 use crate::commands::prompt::confirm_rollout;
 use crate::console::{self, Console};
+use crate::health::done::{Ending, Expectation, Verdict};
 use crate::operators::Registry;
 use crate::project::cluster_file::Cluster;
 use crate::project::secrets::rotation::Phase;
@@ -125,13 +127,30 @@ impl Options {
             ControlFlow::Break(exit) => return Ok(exit),
             ControlFlow::Continue(unjoined) => unjoined,
         };
+        let fleet = Owner::new(cluster, saved)?.fleet;
+        let ending = match rotator.observer(&fleet, saved) {
+            observer if start.is_none() && rotator.running(saved).is_ok_and(|it| it.is_some()) => {
+                Ending::resume(observer, rotator.members(&unjoined))
+            }
+            observer => Ending::begin(observer),
+        };
         if start.is_some() && !rotation::has_expired_ca(&planned) {
             rotator.take_snapshot(saved)?;
         }
         registry.save()?;
         let secrets = rotator
             .run(rotator.save(stored, |it, now| change(it.following(record, now)?, now))?, self.until)?;
-        self.summarize(&rotator, &planned, &secrets, &unjoined);
+        // The cluster may now refuse the credentials of the first observation.
+        let fleet = Owner::new(cluster, &secrets)?.fleet;
+        let expectation = Expectation::rollout(rotator.members(&unjoined));
+        let expectation = self.skip.iter().chain(&unjoined).fold(expectation, |it, name| it.excusing(name));
+        let verdict = ending.with_observer(rotator.observer(&fleet, &secrets)).wait(
+            &expectation,
+            self.pace.health_timeout,
+            |text: &str| rotator.console.print(text),
+        );
+        self.summarize(&rotator, &planned, &secrets, &unjoined, &verdict);
+        check_verdict(if secrets.rotation.is_some() { "phase" } else { "rotation" }, &verdict)?;
         Ok(Exit::Done)
     }
 
@@ -274,7 +293,14 @@ impl Options {
         Ok(exit.map_or(ControlFlow::Continue(diff.new_nodes), ControlFlow::Break))
     }
 
-    fn summarize(&self, rotator: &Rotator<'_>, planned: &Secrets, secrets: &Secrets, unjoined: &[String]) {
+    fn summarize(
+        &self,
+        rotator: &Rotator<'_>,
+        planned: &Secrets,
+        secrets: &Secrets,
+        unjoined: &[String],
+        verdict: &Verdict,
+    ) {
         let state = match &planned.rotation {
             _ if secrets.rotation.is_some() => "paused",
             Some(rotation) if rotation.is_reverted => "reverted",
@@ -302,7 +328,8 @@ impl Options {
         lines.extend(unjoined.iter().map(|name| {
             format!("next: {name} has not joined; run `kindling render --node {name}` before you boot it")
         }));
+        print_verdict(rotator.console, verdict);
         rotator.console.print(lines.join("\n"));
-        rotator.console.event(&json!({ "version": 1, "rotation": state }));
+        rotator.console.event(&json!({ "version": 1, "rotation": state, "verdict": verdict }));
     }
 }
