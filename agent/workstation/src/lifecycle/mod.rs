@@ -23,6 +23,8 @@ use model::status::State;
 
 /// A node ends an operation that takes much longer.
 pub const MAX_DRAIN_TIMEOUT: Duration = Duration::from_secs(3 * 3600);
+/// The time for a repaired node to run its agent again, and to become ready.
+pub const REPAIR_TIMEOUT: Duration = Duration::from_secs(900);
 const AGENT: &str = "kindling";
 const STATIC_PODS: &[&str] = SERVICES.split_at(SERVICES.len() - 4).1;
 const AFTER_REMOVAL: &str =

@@ -14,15 +14,13 @@ use crate::commands::flags::{ClusterAccess, Context, FleetAccess, Selector};
 use crate::commands::rolling::{Change, Confirmed, Goal};
 use crate::commands::snapshot::StoredFlags;
 use crate::health::done;
-use crate::lifecycle;
+use crate::lifecycle::{self, REPAIR_TIMEOUT};
 use flags::PowerFlags;
 use model::error::CliResult;
 use model::node_api::call::LogSource;
 use model::node_api::operation::{Operation, SERVICES};
 use model::text::duration;
 
-/// The time for a repaired node to run its agent again, and to become ready.
-const REPAIR_TIMEOUT: Duration = Duration::from_secs(900);
 const PRUNE_KEEPS: &str = "keeping the journal, the audit logs and all etcd snapshots; to remove them, pass --logs, --snapshots or --replaced";
 
 #[derive(clap::Args)]

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use time::OffsetDateTime;
 
-use super::REPAIR_TIMEOUT;
 use crate::client::keys::{Keys, REPAIR_ORDER};
 use crate::client::node_api::{Fleet, NodeError, Runner};
 use crate::client::{connector, ledger};
@@ -15,6 +14,7 @@ use crate::commands::flags::{ClusterAccess, ClusterFile, Context, SecretsFlags};
 use crate::commands::rolling::{Change, Goal};
 use crate::console::{self, Console};
 use crate::health::done::Expectation;
+use crate::lifecycle::REPAIR_TIMEOUT;
 use crate::project::cluster_file::Node;
 use crate::project::directory::KUBECONFIG;
 use crate::project::secrets::sealed::SecretsFile;
