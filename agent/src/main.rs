@@ -161,7 +161,7 @@ pub struct Status {
     #[cfg(feature = "workstation")]
     #[command(flatten)]
     credential: workstation::commands::flags::CredentialFlag,
-    /// Print each node's progress until all nodes are ready, for at most this time [default: 30m]
+    /// Print each node's progress until the cluster is healthy, for at most this time [default: 30m]
     #[cfg(feature = "workstation")]
     #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "30m", value_parser = duration::parse, conflicts_with = "wait")]
     watch: Option<Duration>,
@@ -266,7 +266,12 @@ fn run(cli: Cli) -> CliResult {
             },
         ),
         Command::Status(Status { access, json, credential, watch: Some(timeout), .. }) => {
-            workstation::commands::status::watch(&access, &credential.connect(&access.file)?, timeout, json)
+            workstation::commands::status_watch::run(
+                &access,
+                &credential.connect(&access.file)?,
+                timeout,
+                json,
+            )
         }
         Command::Status(Status { access, json, wait, credential, .. })
             if is_about_cluster(&access, wait.map(|_| "--wait"))? || credential.is_given() =>

@@ -27,7 +27,39 @@ fn status_reports_the_nodes_if_the_kubernetes_api_is_down() {
         serde_json::from_str(&site.expect("status --json", 1, "Kubernetes API is unavailable")).unwrap();
     assert_eq!(output["findings"][0]["reason"], "api-unavailable");
     assert!(output["node_reports"].as_array().unwrap().iter().any(|it| it["result"]["agent"] == "done"));
-    site.expect("status --watch 1s", 1, "with 7 node(s) left");
+    site.expect("status --watch 1s", 1, "timed out after 1 s: ");
+}
+
+#[test]
+fn watch_needs_the_kubernetes_api_unless_there_is_no_kubeconfig() {
+    let Some(site) = Site::with_nodes(&[]) else { return };
+    site.cluster.nodes.iter().for_each(|node| site.boot(node.name.as_str(), node.name.as_str()));
+    let output = site.expect("status --watch 2s --json", 1, "timed out after 2 s: API: ");
+    let lines = Vec::from_iter(output.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()));
+    let (failure, nodes) = lines.split_last().unwrap();
+    assert!(failure["state"] == "failed" && nodes.len() == site.cluster.nodes.len(), "{output}");
+    assert!(nodes.iter().all(|it| it["name"].is_string() && it["result"]["agent"] == "done"), "{output}");
+
+    fs::remove_file(site.directory.path("seeds/admin.conf")).unwrap();
+    let output = site.expect("status --watch 1m", 0, "not checked: the Kubernetes API");
+    assert!(output.ends_with("all 8 nodes are ready\n"), "{output}");
+}
+
+#[test]
+fn restore_fails_without_the_api_and_must_not_be_repeated() {
+    let Some(site) = Site::with_nodes(&["master1", "master2"]) else { return };
+    site.directory.write("a.db", "a snapshot");
+    let restore = |code, message| {
+        serde_json::from_str::<Value>(&site.expect("restore a.db --yes --json", code, message)).unwrap()
+    };
+    let failed = restore(1, "do not repeat the restore");
+    assert_eq!(failed["verdict"]["unmet"][0]["reason"], "api-unavailable");
+    assert!(failed["restored_on"] == "master1" && failed["findings"][0]["reason"] == "api-unavailable");
+
+    // The nodes that were off before are only listed.
+    fs::remove_file(site.directory.path("seeds/admin.conf")).unwrap();
+    let done = restore(0, "not checked: the Kubernetes API");
+    assert!(done["verdict"]["earlier"][0]["reason"] == "node-unreachable" && done["findings"].is_null());
 }
 
 #[test]

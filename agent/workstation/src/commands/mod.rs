@@ -27,6 +27,7 @@ mod rollout;
 mod secrets;
 pub mod snapshot;
 pub mod status;
+pub mod status_watch;
 mod support;
 mod up;
 mod upgrade;

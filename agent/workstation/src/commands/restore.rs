@@ -5,15 +5,14 @@ use super::flags::{Context, FleetAccess, SecretsFlags};
 use super::prompt::confirm;
 use crate::client::node_api::{Fleet, Runner, reports};
 use crate::console;
-use crate::health::{self, Finding};
+use crate::health::done::{Expectation, Verdict};
 use crate::project::cluster_file::Node;
 use crate::restore::keys::{self, Keys};
 use crate::restore::plan::{Plan, names};
 use crate::restore::source::Source;
 use crate::restore::undo::{self, Undo};
-use crate::restore::{READY_TIMEOUT, execute, health_after_bootstrap};
+use crate::restore::{ending, execute, health_after_bootstrap};
 use clap_complete::ArgValueCompleter;
-use host::api::kubeconfig::Kubeconfig;
 use model::error::{CliError, CliResult, Exit};
 use model::node_api::Id;
 use model::node_api::call::{Call, View};
@@ -23,12 +22,10 @@ use model::text::output::DRY_RUN;
 use serde::de::IgnoredAny;
 use serde_json::json;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// The metric by which a node reports a rollout, also while the Kubernetes API is down.
 const ROLLOUT_IS_RUNNING: &str = "kindling_upgrade_phase{phase=\"running\"} 1";
-/// The time that pods, Services and Leases get to recover after the nodes are ready.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[derive(clap::Args)]
 #[group(id = "restore-flags")]
@@ -162,46 +159,32 @@ impl Flags {
             "the restore has replaced no data: start etcd again on {}",
             names(nodes).join(", ")
         ));
+        let mut verdict = None;
         if request.dry_run {
             preview.print(DRY_RUN);
         } else if request.yes || confirm() {
             let runner = Runner::new(preview.fleet, false, self.json);
+            let mut ending = ending::begin(runner.fleet, &self.access.file.directory());
             nodes.iter().try_for_each(|node| runner.run(node, Operation::Unfence))?;
-            runner.wait_until_ready(&runner.fleet.etcd_nodes(), READY_TIMEOUT)?;
+            verdict =
+                Some(ending::wait(&runner, &mut ending, Expectation::recovery(runner.fleet.etcd_nodes())));
         } else {
             return Ok(Exit::Usage);
         }
         if self.json {
-            println!("{:#}", json!({ "version": 1, "dry_run": request.dry_run, "unfenced": names(nodes) }));
+            let result = json!({
+                "version": 1,
+                "dry_run": request.dry_run,
+                "unfenced": names(nodes),
+                "verdict": verdict,
+            });
+            println!("{result:#}");
+        }
+        if let Some((cause, remedy)) = verdict.as_ref().and_then(Verdict::error) {
+            let cause = format!("etcd is no longer fenced, but the cluster has not recovered: {cause}");
+            return Ok(CliError::new(Exit::Failed, cause, remedy).report("kindling"));
         }
         Ok(Exit::Done)
-    }
-
-    /// Reports the restored cluster as `kindling status` sees it. Returns `None` if that needs a missing kubeconfig.
-    fn check_cluster(&self, runner: &Runner<'_>, plan: &Plan<'_>, start: Instant) -> Option<Vec<Finding>> {
-        let (fleet, path) = (runner.fleet, self.access.file.directory().kubeconfig());
-        // The findings about a node that is off cannot clear.
-        let is_complete = plan.lost_members.is_empty() && plan.other_unreachable.is_empty();
-        let timeout = if is_complete { SETTLE_TIMEOUT } else { Duration::ZERO };
-        let findings = Kubeconfig::read(&path).ok().map(|config| {
-            let observer = health::Observer::new(Some(config), None, Some(fleet));
-            let check = || health::evaluate(observer.cluster(), &observer.observe()).findings;
-            health::settle(timeout, check, |it| runner.print(&format!("waiting: {}: {}", it.about, it.what)))
-        });
-        let result = match findings.as_deref() {
-            Some([]) => "and its reachable nodes are ready".into(),
-            Some(findings) => format!("but `kindling status` still has {} finding(s)", findings.len()),
-            None => format!("but is unchecked: cannot read {}", path.display()),
-        };
-        runner.print(&format!(
-            "cluster {} is restored after {} s, {result}",
-            fleet.cluster.name,
-            start.elapsed().as_secs()
-        ));
-        for Finding { about, what, remedy, .. } in findings.iter().flatten() {
-            runner.print(&format!("  {about}: {what}\n    remedy: {remedy}"));
-        }
-        findings
     }
 
     /// Prints the steps, asks for confirmation, and calls `run`.
@@ -220,13 +203,22 @@ impl Flags {
         if fleet.text(plan.first, &Call::Metrics).is_ok_and(|text| text.contains(ROLLOUT_IS_RUNNING)) {
             preview.print("warning: the restore ends the rollout that is in progress; the nodes that have finished keep their change");
         }
-        let mut findings = None;
+        let mut verdict = None;
         if request.dry_run {
             preview.print(DRY_RUN);
         } else if request.yes || confirm() {
             let (runner, start) = (Runner::new(fleet, false, self.json), Instant::now());
+            let mut ending = ending::begin(fleet, &self.access.file.directory());
             run(&runner)?;
-            findings = self.check_cluster(&runner, plan, start);
+            let result =
+                verdict.insert(ending::wait(&runner, &mut ending, Expectation::restore(plan.nodes())));
+            if result.is_done() {
+                runner.print(&format!(
+                    "cluster {} is restored after {} s, and its reachable nodes are ready",
+                    fleet.cluster.name,
+                    start.elapsed().as_secs()
+                ));
+            }
         } else {
             return Ok(Exit::Usage);
         }
@@ -238,9 +230,13 @@ impl Flags {
                 "rejoined": names(&plan.members),
                 "lost_members": names(&plan.lost_members),
                 "unreachable": names(&plan.other_unreachable),
-                "findings": findings,
+                "findings": verdict.as_ref().filter(|it| it.has_kubeconfig).map(|it| &it.findings),
+                "verdict": verdict,
             });
             println!("{result:#}");
+        }
+        if let Some((cause, remedy)) = verdict.as_ref().and_then(Verdict::error) {
+            return Ok(ending::not_recovered(&cause, &remedy).report("kindling"));
         }
         Ok(Exit::Done)
     }

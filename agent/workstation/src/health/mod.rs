@@ -13,7 +13,6 @@ mod evaluate;
 mod finding;
 mod observation;
 mod observe;
-mod settle;
 mod status;
 mod text;
 
@@ -24,5 +23,4 @@ pub use observation::{
 };
 pub use observe::Observer;
 pub use observe::tls::{Certificate, Refusal};
-pub use settle::settle;
 pub use status::{ClusterStatus, Health};

@@ -1,13 +1,12 @@
 //! The cluster's API from the host: a kubeconfig for 127.0.0.1, and the state of the Nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::Serialize;
 
 use super::UpError;
 use super::plan::Api;
-use host::api::dns::{Answers, Dns};
 use host::api::kubeconfig::{self, Kubeconfig};
 use host::api::objects::{Node, Pod};
 use host::api::read::Reader;
@@ -20,7 +19,7 @@ pub fn kubeconfig(rendered: &str, api: &Api, port: u16) -> Result<Secret, UpErro
     kubeconfig::towards(rendered, &server, &api.name).map_err(|what| not_ours(&what))
 }
 
-const RENDER: &str = "render the seeds again with `kindling render`";
+pub const RENDER: &str = "render the seeds again with `kindling render`";
 
 fn not_ours(what: &kubeconfig::InvalidKubeconfig) -> UpError {
     UpError::new(format!("admin.conf in the seeds directory {what}"), RENDER)
@@ -64,7 +63,7 @@ fn unsettled_of(pods: &[Pod]) -> BTreeSet<String> {
     pods.filter_map(|pod| pod.spec.node_name.clone()).collect()
 }
 
-fn node(node: &Node) -> ApiNode {
+pub fn node(node: &Node) -> ApiNode {
     let heartbeat = node.condition("Ready").and_then(|ready| ready.heartbeat);
     ApiNode {
         name: node.name().to_owned(),
@@ -74,21 +73,6 @@ fn node(node: &Node) -> ApiNode {
         internal_ip: node.internal_ip().unwrap_or_default().to_owned(),
         heartbeat: heartbeat.map(|time| time.0.unix_timestamp()),
     }
-}
-
-/// Returns the state of cluster DNS. `since` has each node's power-on time, in seconds since the epoch: after a power
-/// cut, the API briefly shows the earlier status of the node's pods.
-pub fn dns(kube: &Kube, since: &BTreeMap<String, f64>) -> Result<Dns, KubeError> {
-    let answers = Answers::ask(kube)?;
-    Ok(answers.judge(|pod| {
-        let on = pod.node().and_then(|node| since.get(node));
-        on.is_none_or(|on| runs_since(pod, *on))
-    }))
-}
-
-/// Whether a pod started after `on`. The tolerance is 5 s, because the API has whole seconds from the node's clock.
-fn runs_since(pod: &Pod, on: f64) -> bool {
-    pod.runs_since((on - 5.0).ceil() as i64)
 }
 
 #[cfg(test)]
@@ -135,19 +119,6 @@ mod tests {
             pod(None, "Pending", None),
         ]);
         assert_eq!(unsettled_of(&of::<Vec<Pod>>(list)), BTreeSet::from(["cp2".to_owned(), "w2".to_owned()]));
-    }
-
-    #[test]
-    fn a_pod_of_the_time_before_a_power_cut_does_not_count() {
-        let of_status = |status: Value| -> Pod {
-            of(json!({ "metadata": { "name": "a", "uid": "1" }, "status": status }))
-        };
-        let pod = |at: &str| {
-            of_status(json!({ "containerStatuses": [{ "state": { "running": { "startedAt": at } } }] }))
-        };
-        assert!(runs_since(&pod("1970-01-01T00:01:40Z"), 104.0));
-        assert!(!runs_since(&pod("1970-01-01T00:01:40Z"), 106.0));
-        assert!(!runs_since(&of_status(json!({})), 0.0));
     }
 
     #[test]

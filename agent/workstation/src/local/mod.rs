@@ -9,6 +9,7 @@ mod api;
 mod boot_order;
 pub(crate) mod choice;
 mod driver;
+mod ending;
 mod error;
 mod forward;
 mod interrupt;
@@ -168,10 +169,10 @@ pub fn up(options: &UpOptions) -> Result<UpResult, UpError> {
     // Another process may run `down` or a power cycle while this one waits.
     drop(lock);
     if options.only_prepare {
-        return running.wait(Stages::default(), Duration::ZERO, &interrupts, &mut Screen::silent());
+        return running.wait(&cluster, Stages::default(), Duration::ZERO, &interrupts, &mut Screen::silent());
     }
     let groups = u32::try_from(turns.len()).unwrap_or(u32::MAX).saturating_add(1);
-    running.wait(turns, options.timeout(driver, groups), &interrupts, &mut screen)
+    running.wait(&cluster, turns, options.timeout(driver, groups), &interrupts, &mut screen)
 }
 
 /// Returns the host's memory in MiB if QEMU emulates the CPUs.

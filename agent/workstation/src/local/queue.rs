@@ -73,13 +73,13 @@ pub mod tests {
     use crate::local::api::ApiNode;
     use crate::local::boot_order;
     use crate::local::driver::Driver;
+    use crate::local::ending::Checked;
     use crate::local::interrupt::Interrupts;
     use crate::local::machine::Machine;
     use crate::local::machine::tests::machine;
     use crate::local::result::Verdict;
     use crate::local::state::StateDirectory;
-    use crate::local::wait::{Answer, ApiView, follow};
-    use host::api::dns::Dns;
+    use crate::local::wait::{Answer, ApiView, Inputs, follow};
     use model::role::types::RoleName;
     use model::status::Status;
 
@@ -125,7 +125,7 @@ pub mod tests {
         }
     }
 
-    fn told(ready: &[&str], unsettled: &[&str]) -> Answer {
+    pub fn told(ready: &[&str], unsettled: &[&str]) -> Answer {
         let node = |name: &&str| ApiNode {
             name: (*name).to_owned(),
             roles: Vec::new(),
@@ -136,7 +136,6 @@ pub mod tests {
         };
         Ok(ApiView {
             nodes: ready.iter().map(node).collect(),
-            dns: Dns::Available,
             unsettled: unsettled.iter().map(|name| (*name).to_owned()).collect(),
         })
     }
@@ -182,13 +181,14 @@ pub mod tests {
             tell.send(told(&["cp1"], &["cp1"])).expect("a listener");
             std::thread::sleep(Duration::from_secs(1));
             tell.send(told(&["cp1"], &[])).expect("a listener");
-            std::thread::sleep(Duration::from_secs(1));
-            tell.send(told(&["cp1", "w1"], &[])).expect("a listener");
         });
         let waited = follow(
             &mut watched,
             &Silent,
-            &answers,
+            Inputs {
+                answers,
+                check: &mut || Some(Checked { verdict: Default::default(), nodes: Vec::new() }),
+            },
             &mut Queue { turns, power_on: &power_on },
             Duration::from_secs(60),
             &Interrupts::catch(),

@@ -12,6 +12,7 @@ use super::process;
 use super::state::StateDirectory;
 use super::watch::{Phase, Progress};
 use super::watched::Watched;
+use crate::health::done;
 use model::error::Exit;
 use model::text::shell;
 use model::text::table;
@@ -19,7 +20,7 @@ use model::text::table;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Verdict {
-    /// Every agent is done, every Kubernetes node Ready, and names are resolved in the cluster.
+    /// Every agent is done, and the cluster's health check has passed.
     Ready,
     /// A node failed, and waiting cannot help.
     Failed,
@@ -44,6 +45,8 @@ pub struct UpResult {
     pub dns_error: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub api_error: Option<String>,
+    /// `None` until all agents have finished.
+    pub health: Option<done::Verdict>,
     pub nodes: Vec<NodeResult>,
 }
 
@@ -241,16 +244,14 @@ impl fmt::Display for UpResult {
         if self.nodes.iter().any(|n| !n.progress.steps.is_empty()) {
             writeln!(f, "{}", self.phases_table())?;
         }
-        for node in self.nodes.iter().filter(|n| !n.ready && self.verdict != Verdict::Interrupted) {
-            self.write_not_ready(f, node)?;
+        if matches!(self.verdict, Verdict::Failed | Verdict::TimedOut) {
+            self.nodes.iter().filter(|it| !it.ready).try_for_each(|node| self.write_not_ready(f, node))?;
+            if let Some(error) = &self.api_error {
+                writeln!(f, "the last request to the API server failed: {error}")?;
+            }
         }
-        if let (Some(error), Verdict::Failed | Verdict::TimedOut) = (&self.api_error, self.verdict) {
-            writeln!(f, "the last request to the API server failed: {error}")?;
-        } else if let (Some(error), Verdict::TimedOut, true) =
-            (&self.dns_error, self.verdict, self.nodes.iter().all(|n| n.ready))
-        {
-            writeln!(f, "every node is Ready, but cluster DNS is not available: {error}")?;
-            writeln!(f, "  remedy: {}", host::api::dns::REMEDY)?;
+        if let Some(health) = self.health.as_ref().filter(|_| self.verdict != Verdict::Interrupted) {
+            write!(f, "{health}")?;
         }
         self.write_verdict(f)?;
         let off: Vec<&str> = self

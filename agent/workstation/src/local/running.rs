@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::boot_order::{self, History, Stages};
 use super::driver::{Driver, DriverName};
+use super::ending::Checker;
 use super::interrupt::Interrupts;
 use super::machine::Machine;
 use super::nspawn::Machines;
@@ -15,9 +16,11 @@ use super::queue::Queue;
 use super::result::{NodeResult, UpResult};
 use super::screen::Screen;
 use super::state::{State, StateDirectory};
-use super::wait::{self, ApiPoller};
+use super::wait::{self, Inputs};
 use super::watched::Watched;
 use super::{UpError, UpOptions, api, tools};
+use crate::health::Reason;
+use crate::project::cluster_file::Cluster;
 use host::kube::Kube;
 use model::role::types::Secret;
 use model::status::LocalRecord;
@@ -281,6 +284,7 @@ impl Running {
 
     pub(super) fn wait(
         &self,
+        cluster: &Cluster,
         turns: Stages,
         timeout: Duration,
         interrupts: &Interrupts,
@@ -293,12 +297,17 @@ impl Running {
         };
         let mut watched: Vec<Watched> = self.state.plan.machines.iter().map(watch).collect();
         let in_turn = !turns.is_empty();
-        let asker = ApiPoller::new(self.kube()?, &self.state_directory, &watched, &*self.driver, in_turn);
+        let mut checker = Checker::new(cluster, &self.state.plan.seeds, &self.state_directory)?;
+        let answers = wait::poll_api(self.kube()?, &*self.driver, in_turn);
+        let inputs = Inputs { answers, check: &mut || checker.poll() };
         let begun = Instant::now();
         let mut queue = Queue { turns, power_on: &|turn| self.take_turn(turn) };
-        let waited = wait::wait(asker, &mut watched, &*self.driver, &mut queue, timeout, interrupts, screen)?;
+        let waited =
+            wait::follow(&mut watched, &*self.driver, inputs, &mut queue, timeout, interrupts, screen)?;
         let last = watched.iter().map(Watched::since_power_on).fold(f64::INFINITY, f64::min);
         let seconds = if in_turn { begun.elapsed().as_secs_f64() } else { last };
+        let mut findings = waited.health.iter().flat_map(|it| &it.findings);
+        let dns_error = findings.find(|it| it.reason == Reason::DnsUnavailable).map(|it| it.what.clone());
         Ok(UpResult {
             cluster: self.state.plan.cluster.clone(),
             driver: self.state.plan.driver,
@@ -307,15 +316,11 @@ impl Running {
             server: format!("https://127.0.0.1:{}", self.state.port),
             kubeconfig: self.state_directory.kubeconfig(),
             state: self.state_directory.root().to_path_buf(),
-            dns_error: waited.dns_error,
+            dns_error,
+            health: waited.health,
             api_error: waited.api_error,
             nodes: watched.iter().map(|w| NodeResult::new(&self.state_directory, &*self.driver, w)).collect(),
         })
-    }
-
-    /// Waits until every node is Ready, a node has failed, or `timeout` has passed; prints nothing.
-    pub fn wait_ready(&self, timeout: Duration) -> Result<UpResult, UpError> {
-        self.wait(Stages::default(), timeout, &Interrupts::catch(), &mut Screen::silent())
     }
 }
 

@@ -94,7 +94,7 @@ fn describe(node: &Watched, width: usize) -> String {
         match &node.api {
             Some(api) if api.ready => "done, Ready".to_owned(),
             Some(_) => "done; the Node is not Ready yet".to_owned(),
-            None => "done; waiting for the Node to appear in the API".to_owned(),
+            None => "done; waiting for the API to show the Node".to_owned(),
         }
     };
     format!("{:width$}  {step:>5}  {doing}", node.machine.name)

@@ -3,27 +3,25 @@
 //! Each step is an operation on one node, which continues if the connection drops. Until the snapshot is restored, the
 //! whole command can be repeated. No member's data is set aside before the restored member has quorum.
 
+pub mod ending;
 pub mod keys;
 pub mod offline;
 pub mod plan;
 pub mod source;
 pub mod undo;
 
-use std::time::Duration;
-
 use crate::client::node_api::reports::{self, Health};
 use crate::client::node_api::results::successes;
 use crate::client::node_api::{NodeError, Runner};
 use crate::console;
 use crate::project::cluster_file::Node;
-use model::error::{CliError, Exit};
+use ending::READY_TIMEOUT;
+use model::error::CliError;
 use model::node_api::call::{Call, View};
 use model::node_api::operation::Operation;
 use model::node_api::views::EtcdView;
 use model::role::types::RoleName;
 use plan::{Plan, names};
-
-pub const READY_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Queries all nodes. If the members have new disks, first waits until they have bootstrapped an empty cluster.
 pub fn health_after_bootstrap<'f>(runner: &Runner<'f>) -> Result<Vec<Health<'f>>, NodeError> {
@@ -72,15 +70,14 @@ pub fn execute(runner: &Runner<'_>, plan: &Plan<'_>, restore: Operation) -> Resu
     if errors.is_empty() {
         return Ok(());
     }
-    Err(CliError::new(
-        Exit::Failed,
-        "the snapshot is restored, but some nodes have not recovered",
-        "do not repeat the restore, which would discard all newer data. Follow the remedies of `kindling node status`",
+    Err(ending::not_recovered(
+        "a step has failed on some nodes",
+        "follow the remedies of `kindling node status`",
     ))
 }
 
-/// Rejoins the other members, restarts the kubelets, and waits until these nodes are ready. Returns all failures.
-fn recover_nodes<'n>(runner: &Runner<'_>, plan: &Plan<'n>) -> Vec<NodeError> {
+/// Rejoins the other members, and restarts the kubelets. Returns all failures.
+fn recover_nodes(runner: &Runner<'_>, plan: &Plan<'_>) -> Vec<NodeError> {
     let rejoin = |node: &&Node| runner.run(node, Operation::Rejoin { peer: plan.first.address.ip() }).err();
     let etcd_cluster = match runner.fleet.call_with_retries(plan.first, &Call::Get(View::Etcd)) {
         Ok(EtcdView { status: Some(status), .. }) => status.cluster_id,
@@ -102,15 +99,10 @@ fn recover_nodes<'n>(runner: &Runner<'_>, plan: &Plan<'n>) -> Vec<NodeError> {
             return errors;
         }
     }
-    let intact = |mut nodes: Vec<&'n Node>, errors: &[NodeError]| {
-        nodes.retain(|node| errors.iter().all(|it| it.node != node.name.as_str()));
-        nodes.sort_by_key(|node| &node.name);
-        nodes.dedup_by_key(|node| &node.name);
-        nodes
-    };
     for role in [RoleName::ControlPlane, RoleName::Worker] {
+        let is_intact = |node: &&Node| errors.iter().all(|it| it.node != node.name.as_str());
         let nodes =
-            intact(plan.followers.iter().copied().filter(|node| node.role == role).collect(), &errors);
+            Vec::from_iter(plan.followers.iter().copied().filter(|it| it.role == role).filter(is_intact));
         let results = runner.fleet.each(&nodes, |node| {
             runner.run(node, Operation::FollowRestore { etcd_cluster: etcd_cluster.clone() })
         });
@@ -119,7 +111,5 @@ fn recover_nodes<'n>(runner: &Runner<'_>, plan: &Plan<'n>) -> Vec<NodeError> {
             return errors;
         }
     }
-    let nodes = intact([&[plan.first][..], &plan.members, &plan.followers].concat(), &errors);
-    errors.extend(runner.wait_until_ready(&nodes, READY_TIMEOUT).err());
     errors
 }

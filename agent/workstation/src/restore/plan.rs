@@ -82,6 +82,11 @@ impl<'n> Plan<'n> {
         })
     }
 
+    /// Returns the nodes that the restore changes. A node may appear twice.
+    pub fn nodes(&self) -> Vec<&'n Node> {
+        [&[self.first][..], &self.members, &self.followers].concat()
+    }
+
     pub fn operation(&self, snapshot: SnapshotSource) -> Operation {
         let is_follower = |node: &&&Node| {
             node.role == RoleName::Etcd || self.followers.iter().any(|it| it.name == node.name)

@@ -4,9 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::course;
 use super::evidence;
+use super::expectation::Expectation;
 use super::runs::{self, Kind, RunKey};
-use super::sample::Sample;
+use super::sample::{ESSENTIAL_UNITS, Sample};
 use crate::health::{Finding, Key, Reason};
+use crate::project::cluster_file::Cluster;
+use model::role::types::RoleName;
 use model::status::State;
 
 /// The default is a cluster of which nothing was seen.
@@ -69,6 +72,18 @@ impl Baseline {
 
     pub fn was_failing(&self, node: Option<&str>, process: &str) -> bool {
         [node, None].into_iter().any(|node| self.failing.contains(&(node.map(str::to_owned), process.into())))
+    }
+
+    /// A recovery repairs the control plane, and cannot repair a worker's kubelet or runtime.
+    pub fn achievable(&self, expectation: &Expectation, cluster: Option<&Cluster>) -> Expectation {
+        let mut expectation = expectation.clone();
+        let workers = cluster.iter().flat_map(|it| it.with_role(RoleName::Worker)).map(|it| it.name.as_str());
+        for name in workers.filter(|_| expectation.is_recovery) {
+            if ESSENTIAL_UNITS.iter().any(|unit| self.was_failing(Some(name), unit)) {
+                expectation.nodes.remove(name);
+            }
+        }
+        expectation
     }
 
     pub fn has_working_api(&self) -> bool {

@@ -70,6 +70,12 @@ pub fn of(finding: &Finding, observation: &Observation) -> Course {
     }
 }
 
+/// Whether a finding appears by the clock, so that no operation causes it.
+pub fn comes_with_time(reason: Reason) -> bool {
+    use Reason::*;
+    matches!(reason, CertificateExpiresSoon | NoSnapshot | SnapshotOverdue | SnapshotNotCopied)
+}
+
 /// Returns the kind of the node's fault from which a finding was made. `None` for any other finding.
 pub fn fault_kind(finding: &Finding, observation: &Observation) -> Option<FaultKind> {
     let report = observation.report(finding.node.as_deref()?)?;
@@ -79,9 +85,10 @@ pub fn fault_kind(finding: &Finding, observation: &Observation) -> Option<FaultK
 /// Returns the unit, static pod or workload that fails. One that keeps crashing has a different reason from time to time.
 pub fn failing_process(finding: &Finding) -> Option<&str> {
     match finding.reason {
-        Reason::NodeFault | Reason::RestartLoop | Reason::PodUnhealthy | Reason::ComponentUnhealthy => {
-            finding.subject.split(" on ").next()
-        }
+        Reason::NodeFault | Reason::RestartLoop => Some(&finding.subject),
+        Reason::ComponentUnhealthy => finding.subject.split(" on ").next(),
+        // The subject is `NAMESPACE/NAME`.
+        Reason::PodUnhealthy => finding.subject.rsplit('/').next(),
         _ => None,
     }
 }

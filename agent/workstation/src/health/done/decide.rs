@@ -12,7 +12,6 @@ use super::verdict::{Unmet, Verdict};
 use crate::client::node_api::{Cause, reports};
 use crate::health::addons::is_dns;
 use crate::health::{Finding, Reason};
-use crate::project::cluster_file::Cluster;
 use host::api::objects::Pod;
 use model::node_api::views::FaultKind;
 use model::role::types::RoleName;
@@ -53,7 +52,11 @@ pub fn verdict(
         expectation,
         sightings,
         still_down: still_down.map(String::as_str).collect(),
-        verdict: Verdict { findings: now.findings.clone(), ..Verdict::default() },
+        verdict: Verdict {
+            findings: now.findings.clone(),
+            has_kubeconfig: now.observation.api.is_some(),
+            ..Verdict::default()
+        },
     };
     judge.findings();
     expectation.goals().for_each(|(name, goal)| judge.goal(name, goal));
@@ -84,20 +87,15 @@ impl Judge<'_> {
         course::of(finding, &self.now.observation)
     }
 
-    /// Whether the API fails although every control plane node finds its API server ready. The cause is then the
+    /// Whether the API fails although the control plane nodes find their API servers ready. The cause is then the
     /// workstation's route or kubeconfig.
     fn lacks_access(&self, finding: &Finding) -> bool {
-        let is_well = |name: &str| {
-            self.now
-                .observation
-                .report(name)
-                .is_some_and(|it| it.agent == Some(State::Done) && it.faults.is_empty())
-        };
-        let are_well =
-            |it: &Cluster| it.with_role(RoleName::ControlPlane).all(|node| is_well(node.name.as_str()));
+        let planes = self.now.cluster.iter().flat_map(|it| it.with_role(RoleName::ControlPlane));
+        let mut reports = planes.filter_map(|it| self.now.observation.report(it.name.as_str())).peekable();
         finding.reason == Reason::ApiUnavailable
             && !self.before.has_api
-            && self.now.cluster.is_some_and(are_well)
+            && reports.peek().is_some()
+            && reports.all(|it| it.agent == Some(State::Done) && it.faults.is_empty())
     }
 
     fn origin(&self, finding: &Finding) -> Origin {
@@ -118,7 +116,7 @@ impl Judge<'_> {
         } else if self.before.had(finding) {
             is_disruption && self.followed_from_outage(finding)
         } else if self.was_visible(finding) {
-            true
+            !course::comes_with_time(finding.reason)
         } else {
             let is_listed = node.is_none_or(|name| self.now.cluster.is_none_or(|it| it.node(name).is_some()));
             let is_affected =

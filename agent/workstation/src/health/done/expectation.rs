@@ -141,7 +141,12 @@ impl Expectation {
 
     /// For a wait within an operation: the nodes are ready and the API serves. Findings and workloads are not judged.
     pub fn resumable(nodes: impl IntoIterator<Item = impl Named>) -> Self {
-        Self { is_cluster_wide: true, findings: Findings::None, ..Self::ready(nodes) }
+        Self { is_cluster_wide: true, ..Self::ready(nodes) }.without_findings()
+    }
+
+    /// Keeps only what the nodes and the API must achieve.
+    pub fn without_findings(self) -> Self {
+        Self { findings: Findings::None, is_restore: false, ..self }
     }
 
     /// The nodes are ready, and the control plane works.

@@ -142,6 +142,7 @@ impl<'a> Ending<'a> {
         inspect: &mut dyn FnMut(&Observation, &Verdict) -> ControlFlow<()>,
     ) -> Verdict {
         let (source, cluster) = (&*self.source, self.source.cluster());
+        let expectation = &self.before.achievable(expectation, cluster);
         let is_large = cluster.is_some_and(|it| it.nodes.len() > MAX_NODES_QUERIED_AGAIN);
         let (mut patience, mut sightings) = (Patience::new(source.now(), timeout), Sightings::default());
         let mut blocking: Option<BTreeSet<String>> = None;

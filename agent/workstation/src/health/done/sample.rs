@@ -15,7 +15,7 @@ use model::paths::unit;
 /// Part of the kubelet's message if no CNI configuration exists (pkg/kubelet/runtime.go).
 const NO_NETWORK: &str = "NetworkReady=false";
 /// A node runs no pods without these.
-const ESSENTIAL_UNITS: [&str; 5] =
+pub const ESSENTIAL_UNITS: [&str; 5] =
     [unit::KUBELET, unit::CONTAINERD, unit::CRIO, unit::DOCKER, unit::CRI_DOCKERD];
 
 pub struct Sample<'c> {

@@ -26,6 +26,7 @@ pub struct Verdict {
     pub unchecked: Vec<String>,
     /// All findings of the last observation, as `kindling status` lists them.
     pub findings: Vec<Finding>,
+    pub has_kubeconfig: bool,
     pub timed_out_after: Option<Duration>,
     /// Identifies each problem that will not clear by itself.
     pub(super) lasting: BTreeSet<String>,
