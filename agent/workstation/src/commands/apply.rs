@@ -256,8 +256,9 @@ impl Flags {
             log::debug!("cannot record the change in the history: {}", error.cause());
         }
         let console = self.launch.console();
+        // The trial has shown that the node responds. If the node was down before, it may need further repairs.
         let verdict = ending.filter(|_| result.is_ok()).map(|mut ending| {
-            ending.wait(&Expectation::responds([node]), self.launch.pace.health_timeout, |text: &str| {
+            ending.wait(&Expectation::default(), self.launch.pace.health_timeout, |text: &str| {
                 console.print(text)
             })
         });

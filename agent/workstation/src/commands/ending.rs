@@ -16,7 +16,7 @@ use crate::project::cluster_file::Cluster;
 use host::api::upgrade::UpgradeState;
 use host::error::StepError;
 use model::error::{CliError, Exit};
-use model::upgrade::{Phase, State, Work};
+use model::upgrade::{HEALTH_TIMEOUT_MINUTES, Phase, Plan, State, Work};
 
 /// Prints what a verdict has to say.
 pub fn print_verdict(console: Console, verdict: &Verdict) {
@@ -87,7 +87,7 @@ impl<'a> RolloutEnding<'a> {
             }
         }
         let ending = Ending::resume(observer, &status.changed);
-        Ok(Self { session, ending, start: Start::During, allowed, timeout: done::TIMEOUT })
+        Ok(Self { session, ending, start: Start::During, allowed, timeout: health_timeout(plan) })
     }
 
     pub fn within(self, timeout: Duration) -> Self {
@@ -121,4 +121,9 @@ impl<'a> RolloutEnding<'a> {
         }
         verdict.exit()
     }
+}
+
+/// The time that the operator has given a node to become healthy, which the cluster gets too.
+pub fn health_timeout(plan: &Plan) -> Duration {
+    Duration::from_secs(plan.health_timeout.unwrap_or(HEALTH_TIMEOUT_MINUTES) * 60)
 }

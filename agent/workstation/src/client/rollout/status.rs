@@ -53,7 +53,7 @@ pub struct Status {
     /// The nodes that the rollout changes, and that must be ready at its end.
     #[serde(skip)]
     pub changed: Vec<String>,
-    /// The workers that the operator has passed to `--skip`.
+    /// The workers that the operator has passed to `--skip`, or that a rollback has left behind.
     #[serde(skip)]
     pub left_out: Vec<String>,
     // Earlier releases printed these keys instead of `state` and `message`. They are kept for compatibility.
@@ -93,17 +93,25 @@ impl Status {
             reason: failure(member),
         };
         let plan = &upgrade_spec.plan;
-        // A rollback leaves a node behind that it cannot reach, and names it in `message`.
-        let is_changed = |member: &&NodeStatus| {
+        // A rollback finishes without the workers that it cannot change, and names them in `message`.
+        let is_left_out = |member: &NodeStatus| {
+            member.is_skipped(plan)
+                || (plan.is_rollback && phase == Phase::Done && !member.runs_target_image(plan))
+        };
+        // A rollback does not repair a node that has never left the previous image.
+        let is_changed = |member: &NodeStatus| {
             plan.work != Work::Stage
                 && plan.includes(&member.name)
-                && !member.is_skipped(plan)
+                && !is_left_out(member)
                 && (member.ready || !plan.is_rollback)
+        };
+        let names = |is_selected: &dyn Fn(&NodeStatus) -> bool| {
+            members.iter().filter(|it| is_selected(it)).map(|it| it.name.clone()).collect()
         };
         Self {
             version: 1,
-            changed: members.iter().filter(is_changed).map(|it| it.name.clone()).collect(),
-            left_out: plan.skip.iter().cloned().collect(),
+            changed: names(&is_changed),
+            left_out: names(&is_left_out),
             work: upgrade_spec.plan.work,
             title: upgrade_spec.plan.title(),
             way_forward: super::missing_tools::find(upgrade_spec, members).map(super::missing_tools::explain),

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use time::OffsetDateTime;
 
 use crate::client::keys::{Keys, REPAIR_ORDER};
+use crate::client::node_api::results::successes;
 use crate::client::node_api::{Fleet, NodeError, Runner};
 use crate::client::{connector, ledger};
 use crate::commands::flags::{ClusterAccess, ClusterFile, Context, SecretsFlags};
@@ -52,16 +53,21 @@ impl RenewCerts {
         if let Some(secrets) = secrets.clone().filter(|_| !self.change.dry_run) {
             renew_admin(&file, secrets, &access.file, Console { json })?;
         }
+        // After their certificates have expired, the API stays down until all of these nodes have been repaired.
+        let is_selected = |node: &Node| successes(&nodes).any(|(it, ())| it.name == node.name);
+        let servers = [RoleName::ControlPlane, RoleName::Etcd].map(|role| fleet.cluster.with_role(role));
+        let renewed = if servers.into_iter().flatten().all(is_selected) {
+            Expectation::rollout(None::<&Node>)
+        } else {
+            Expectation::default()
+        };
         let goal = Goal::together(access.observer(fleet), REPAIR_TIMEOUT);
         Ok(self.change.rollout(fleet, json).run_to(goal, &nodes, &|runner, node| {
             let repair = |keys| self.repair(runner, keys, previous.get(&node.name), node);
             if keys.as_ref().map_or(Ok(false), repair)? {
                 return Ok(Expectation::ready([node]));
             }
-            // The cluster may stay down until other nodes have been repaired.
-            runner
-                .run(node, Operation::RenewCerts { force: self.force })
-                .map(|()| Expectation::responds([node]))
+            runner.run(node, Operation::RenewCerts { force: self.force }).map(|()| renewed.clone())
         }))
     }
 

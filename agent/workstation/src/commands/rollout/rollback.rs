@@ -12,7 +12,7 @@ use crate::client::rollout::session::Session;
 use crate::client::rollout::status::Status;
 use crate::client::rollout::store::Base;
 use crate::client::rollout::watch;
-use crate::commands::ending::RolloutEnding;
+use crate::commands::ending::{RolloutEnding, health_timeout};
 use crate::commands::prompt::confirm_rollout;
 use crate::console;
 use crate::project::cluster_file::Cluster;
@@ -81,7 +81,8 @@ pub fn run(
     if !confirm_rollout(yes, session.console) {
         return Ok(Exit::Usage);
     }
-    let ending = RolloutEnding::begin(session, cluster, fleet.as_ref().ok());
+    let ending =
+        RolloutEnding::begin(session, cluster, fleet.as_ref().ok()).within(health_timeout(&spec.plan));
     session.store(&spec, &ledger::origin(), &Base::of(current.as_ref()))?;
     if let Ok(fleet) = fleet {
         resume::wake_members(fleet, members, &spec.plan);
