@@ -8,7 +8,7 @@ use serde::de::IgnoredAny;
 use crate::client::diff::Diff;
 use crate::client::ledger;
 use crate::client::node_api::Fleet;
-use crate::client::node_api::{Cause, NodeError, Runner, reports};
+use crate::client::node_api::{Cause, NodeError, Runner};
 use crate::project::cluster_file::Node;
 use host::poll::Poller;
 use model::config::trial::{Phase, Trial};
@@ -87,10 +87,7 @@ pub fn apply(
             }
             Ok(Some(Trial { phase, message, .. })) => match phase {
                 Phase::Committed => {
-                    runner.report(
-                        node,
-                        &format!("applied; status: {}", reports::summary(&fleet.get(node, View::Status))),
-                    );
+                    runner.report(node, "applied");
                     return Ok(());
                 }
                 Phase::Failed => {

@@ -10,18 +10,24 @@ pub mod plan;
 pub mod source;
 pub mod undo;
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use crate::client::node_api::reports::{self, Health};
 use crate::client::node_api::results::successes;
 use crate::client::node_api::{NodeError, Runner};
 use crate::console;
 use crate::project::cluster_file::Node;
 use ending::READY_TIMEOUT;
+use host::poll::Poller;
 use model::error::CliError;
 use model::node_api::call::{Call, View};
 use model::node_api::operation::Operation;
 use model::node_api::views::EtcdView;
 use model::role::types::RoleName;
 use plan::{Plan, names};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Queries all nodes. If the members have new disks, first waits until they have bootstrapped an empty cluster.
 pub fn health_after_bootstrap<'f>(runner: &Runner<'f>) -> Result<Vec<Health<'f>>, NodeError> {
@@ -39,9 +45,30 @@ pub fn health_after_bootstrap<'f>(runner: &Runner<'f>) -> Result<Vec<Health<'f>>
         "waiting for the bootstrap of {}; to restore without a node, power it off",
         names(&joining).join(", ")
     ));
-    let report = |(node, result): &Health<'_>| runner.report(node, &reports::summary(result));
-    reports::wait(fleet, &joining, READY_TIMEOUT, |it| !it.as_ref().is_ok_and(|it| !it.joined), report)?;
-    Ok(reports::collect(fleet, &fleet.all()))
+    let (poller, mut reported) = (Poller::new(READY_TIMEOUT, POLL_INTERVAL), BTreeMap::new());
+    loop {
+        let mut pending = reports::collect(fleet, &joining);
+        pending.retain(|(_, result)| result.as_ref().is_ok_and(|it| !it.joined));
+        for (node, result) in &pending {
+            let text = reports::summary(result);
+            if reported.insert(&node.name, text.clone()).as_ref() != Some(&text) {
+                runner.report(node, &text);
+            }
+        }
+        let Some((node, result)) = pending.first() else { return Ok(reports::collect(fleet, &fleet.all())) };
+        if !poller.again() {
+            let cause = format!(
+                "the node has not joined after {} s: {}",
+                READY_TIMEOUT.as_secs(),
+                reports::summary(result)
+            );
+            return Err(NodeError::failed(
+                node,
+                cause,
+                "run `kindling node status NODE`, or power the node off",
+            ));
+        }
+    }
 }
 
 pub fn execute(runner: &Runner<'_>, plan: &Plan<'_>, restore: Operation) -> Result<(), CliError> {

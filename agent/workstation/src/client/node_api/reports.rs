@@ -1,16 +1,14 @@
-//! Collects, prints and waits for the health that the nodes report.
+//! Collects and prints the health that the nodes report.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt::Write;
-use std::time::Duration;
 
 use serde_json::json;
 use time::OffsetDateTime;
 
 use super::results::{PerNode, row, successes};
-use super::{Cause, Fleet, NodeError};
+use super::{Fleet, NodeError};
 use crate::project::cluster_file::Node;
-use host::poll::Poller;
 use model::node_api::Id;
 use model::node_api::call::View;
 use model::node_api::views::{Fault, FaultKind, NodeStatus, Step};
@@ -19,7 +17,6 @@ use model::text::hidden::shown;
 use model::text::table;
 
 const MAX_CLOCK_SKEW_SECS: u64 = 60;
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 pub type Health<'n> = PerNode<'n, NodeStatus>;
 
@@ -60,10 +57,6 @@ pub fn collect<'n>(fleet: &Fleet, nodes: &[&'n Node]) -> Vec<Health<'n>> {
         });
     }
     results
-}
-
-pub fn is_ready(status: &NodeStatus) -> bool {
-    status.agent == Some(State::Done) && status.faults.is_empty()
 }
 
 /// Names the source of a fault, such as `container etcd`.
@@ -148,43 +141,4 @@ pub fn table_of(results: &[Health<'_>]) -> String {
         ]));
     }
     table(rows, usize::MAX)
-}
-
-/// Polls each node until `is_done` accepts its response. Calls `on_change` whenever a node's [`summary`] changes.
-pub fn wait(
-    fleet: &Fleet,
-    nodes: &[&Node],
-    timeout: Duration,
-    is_done: impl Fn(&Result<NodeStatus, NodeError>) -> bool,
-    on_change: impl Fn(&Health<'_>),
-) -> Result<(), NodeError> {
-    let (poller, mut pending, mut seen) =
-        (Poller::new(timeout, POLL_INTERVAL), nodes.to_vec(), BTreeMap::new());
-    loop {
-        let mut results = fleet.each(&pending, |node| fleet.get(node, View::Status));
-        for health in &results {
-            let text = summary(&health.1);
-            if seen.insert(&health.0.name, text.clone()) != Some(text) {
-                on_change(health);
-            }
-        }
-        results.retain(|(_, result)| !is_done(result));
-        if let Some(denied) = results
-            .iter()
-            .find_map(|(_, result)| result.as_ref().err().filter(|it| it.reason == Cause::Denied))
-        {
-            return Err(denied.clone());
-        }
-        let Some((first, result)) = results.first() else { return Ok(()) };
-        if !poller.again() {
-            let cause = format!(
-                "timed out after {} s, with {} node(s) left: {}",
-                timeout.as_secs(),
-                results.len(),
-                summary(result)
-            );
-            return Err(NodeError::failed(first, cause, "run `kindling node status`"));
-        }
-        pending = results.iter().map(|(node, _)| *node).collect();
-    }
 }

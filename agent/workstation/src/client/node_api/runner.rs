@@ -7,14 +7,13 @@ use serde::Serialize;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
 
-use super::{Fleet, NodeError, reports};
+use super::{Fleet, NodeError};
 use crate::console::Console;
 use crate::project::cluster_file::Node;
 use host::poll::Poller;
 use model::node_api::call::Call;
 use model::node_api::operation::{Operation, OperationRequest, Outcome, Progress};
 use model::node_api::{Id, Problem};
-use model::status::State;
 use model::text::hidden::shown;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
@@ -78,20 +77,6 @@ impl<'f> Runner<'f> {
     /// Runs only the checks of an operation, and prints nothing.
     pub fn check(&self, node: &Node, operation: Operation) -> Result<(), NodeError> {
         self.follow(node, OperationRequest { operation, dry_run: true }, &|_| {})
-    }
-
-    pub fn wait_until_ready(&self, nodes: &[&Node], timeout: Duration) -> Result<(), NodeError> {
-        // While a node starts, its containers still show how they were stopped.
-        let last = std::cell::RefCell::new(std::collections::BTreeMap::new());
-        let report = |(node, result): &reports::Health<'_>| {
-            let mut result = result.clone();
-            result.iter_mut().filter(|it| it.agent == Some(State::Running)).for_each(|it| it.faults.clear());
-            let text = reports::summary(&result);
-            if last.borrow_mut().insert(node.name.clone(), text.clone()).as_ref() != Some(&text) {
-                self.report(node, &text);
-            }
-        };
-        reports::wait(self.fleet, nodes, timeout, |it| it.as_ref().is_ok_and(reports::is_ready), report)
     }
 
     fn follow(&self, node: &Node, request: OperationRequest, report: &dyn Fn(&str)) -> Result<(), NodeError> {

@@ -15,7 +15,7 @@ use crate::commands::output::print_results;
 use crate::project::cluster_file::Node;
 use model::error::{CliError, CliResult, Exit};
 use model::node_api::call::{Call, View};
-use model::status::Status;
+use model::status::{State, Status};
 use model::text::output::short_list;
 use model::text::table;
 
@@ -126,7 +126,9 @@ impl Inspector<'_> {
         let results = reports::collect(self.fleet, &self.nodes(selector)?);
         Ok(match print_results(&results, self.json, || reports::describe(&results)) {
             _ if successes(&results).any(|(_, status)| !status.faults.is_empty()) => Exit::Failed,
-            Exit::Done if !successes(&results).all(|(_, status)| reports::is_ready(status)) => Exit::Running,
+            Exit::Done if successes(&results).any(|(_, status)| status.agent != Some(State::Done)) => {
+                Exit::Running
+            }
             exit => exit,
         })
     }
