@@ -1,6 +1,9 @@
 //! `kindling status`, on what the API of a real cluster answered: a control plane and two workers, and its Nodes again
 //! after one machine was powered off (`data/survey/record`).
 
+mod nodes;
+mod workloads;
+
 use std::ops::{Deref, DerefMut};
 
 use host::api::objects::{Controller, Lease, List, Node, Pod, Time, Version};
@@ -11,6 +14,7 @@ use model::text::input::Source;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use time::{Duration, OffsetDateTime};
+use workstation::client::node_api::{Cause, NodeError};
 use workstation::health::{
     self, Api, ApiServerProbe, Certificate, ClusterStatus, Observation, Probe, Refusal, Token,
 };
@@ -44,14 +48,15 @@ fn evaluate(case: &Case) -> ClusterStatus {
 /// Returns a cluster file with the recorded nodes, followed by `more`, each as a name and a role.
 fn cluster(more: &[(&str, &str)]) -> Cluster {
     let nodes = [("cp1", "control-plane"), ("w1", "worker"), ("w2", "worker")];
+    let by = if more.iter().any(|(_, role)| *role == "load-balancer") { "load-balancer" } else { "stacked" };
     let mut text = r#"version = 1
 name = "survey"
 kubernetes = "v1.37.2"
-endpoint = { host = "10.0.0.10", vip = "10.0.0.10", by = "stacked", proxy = "haproxy" }
+endpoint = { host = "10.0.0.10", vip = "10.0.0.10", by = "BY", proxy = "haproxy" }
 network = { gateway = "10.0.0.2", dns = ["10.0.0.2"] }
 [nodes]
 "#
-    .to_owned();
+    .replace("BY", by);
     for (n, (name, role)) in nodes.iter().chain(more).enumerate() {
         text += &format!("{name} = {{ role = \"{role}\", address = \"10.0.0.{}/24\" }}\n", 11 + n);
     }
@@ -85,6 +90,14 @@ fn answers() -> Case {
     let now = OffsetDateTime::UNIX_EPOCH + Duration::days(20_000);
     let certificate = Certificate { ends: now + Duration::days(364), serial: "1".into() };
     let mut pods = recorded::<List<Pod>>("pods.json").items;
+    // The recording has no owners.
+    for pod in pods.iter_mut().filter(|it| !it.is_mirror()) {
+        let owner = pod.name().rsplit_once('-').expect("a generated name").0.to_owned();
+        let kind = if owner.starts_with("coredns") { "ReplicaSet" } else { "DaemonSet" };
+        pod.metadata.owner_references =
+            of(json!([{ "apiVersion": "apps/v1", "kind": kind, "name": owner, "controller": true }]));
+    }
+    let on_all = || json!({ "desiredNumberScheduled": 3, "currentNumberScheduled": 3 });
     let led_to = |pod: &mut Pod| json!({ "addresses": [pod.status.pod_ip], "conditions": { "ready": true } });
     let endpoints: Vec<Value> = dns_pods(&mut pods).map(led_to).collect();
     let api = Api {
@@ -101,6 +114,10 @@ fn answers() -> Case {
             json!({ "replicas": 2 }),
             json!({ "replicas": 2 }),
         )],
+        daemon_sets: vec![
+            workload("kube-flannel", "kube-flannel-ds", json!({}), on_all()),
+            workload("kube-system", "kube-proxy", json!({}), on_all()),
+        ],
         tokens: vec![Token { id: "abcdef".into(), ends: Some(now + Duration::hours(20)) }],
         server_time: Some(now),
         leases: ["cp1", "w1", "w2"].map(|name| lease(name, now - Duration::seconds(7))).to_vec(),
@@ -117,6 +134,38 @@ fn answers() -> Case {
     let reports = ["cp1", "w1", "w2"].map(report).into();
     let observed = Observation { api: Some(Ok(api)), reports, ..Observation::empty(now) };
     Case { cluster: cluster(&[]), observed, now }
+}
+
+fn silence(case: &mut Case, node: &str, reason: Cause) {
+    let node = case.cluster.node(node).expect("a listed node");
+    let error = NodeError::new(node, reason, "timed out", "check NODE");
+    case.observed.reports.insert(node.name.to_string(), Err(error));
+}
+
+fn power_off(case: &mut Case) {
+    case.nodes = nodes("nodes-off.json");
+    silence(case, "w2", Cause::Unreachable);
+}
+
+/// A description, a change to a healthy cluster, its findings as `REASON@NODE`, and parts of the printed status.
+type Row = (&'static str, fn(&mut Case), &'static [&'static str], &'static [&'static str]);
+
+fn check(rows: &[Row]) {
+    for (description, change, expected, fragments) in rows {
+        let mut case = answers();
+        change(&mut case);
+        let status = evaluate(&case);
+        let cause = |it: &health::Finding| {
+            let node = it.node.as_ref().map(|node| format!("@{node}")).unwrap_or_default();
+            format!("{}{node}", json!(it.reason).as_str().expect("a name"))
+        };
+        assert_eq!(Vec::from_iter(status.findings.iter().map(cause)), *expected, "{description}:\n{status}");
+        assert_eq!(status.well, expected.is_empty(), "{description}");
+        for fragment in *fragments {
+            assert!(status.to_string().contains(fragment), "{description}: no `{fragment}` in\n{status}");
+        }
+        assert!(status.findings.iter().all(|it| !it.remedy.contains(" NODE")), "{description}:\n{status}");
+    }
 }
 
 fn lease(node: &str, renewed: OffsetDateTime) -> Lease {
@@ -194,7 +243,7 @@ fn a_cluster_without_a_fresh_snapshot_is_told() {
         evaluate(&fresh).notes.contains(&"the latest etcd snapshot is 3 h old (taken on cp1)".to_owned())
     );
     let old = after(|a| node(a, "cp1").metadata.creation_timestamp = Some(Time(a.now - Duration::days(2))));
-    assert_eq!(old, ["etcd: no control plane node has taken a snapshot"]);
+    assert_eq!(old, ["etcd: no etcd member has taken a snapshot"]);
 }
 
 #[test]
@@ -265,7 +314,7 @@ fn a_whole_cluster_is_well() {
 #[test]
 fn a_machine_that_is_off_is_named_once_and_its_pods_are_not() {
     let mut answers = answers();
-    answers.nodes = nodes("nodes-off.json");
+    power_off(&mut answers);
     let survey = evaluate(&answers);
     assert_eq!(found(&survey), ["w2: the Node is not Ready: Kubelet stopped posting node status."]);
     assert!(!survey.well && survey.findings[0].remedy.contains("kindling node status"));
@@ -485,7 +534,7 @@ fn one_member_of_an_external_etcd_that_is_silent_is_told_all_of_them_are_only_ou
 #[test]
 fn the_document_shows_what_is_printed() {
     let mut answers = answers();
-    answers.nodes = nodes("nodes-off.json");
+    power_off(&mut answers);
     let page = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/nodes.md");
     let page = std::fs::read_to_string(page).expect("the document");
     let text = evaluate(&answers).to_string();

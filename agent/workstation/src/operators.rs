@@ -108,6 +108,7 @@ impl Registry {
         let mut ledger = Ledger { revoked, ..self.ledger.clone() };
         rbac::import(&mut ledger, &bindings);
         changes.extend(rbac::restore_bindings(kube, &ledger, &bindings)?);
+        host::api::status_access::reconcile(kube)?;
         Ok(changes)
     }
 }

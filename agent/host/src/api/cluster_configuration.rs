@@ -33,7 +33,8 @@ pub struct ClusterConfiguration {
     /// The version of the cluster, which `kubeadm upgrade apply` writes anew.
     pub kubernetes_version: Option<String>,
     pub image_repository: Option<String>,
-    dns: Dns,
+    dns: Addon,
+    proxy: Addon,
     etcd: Etcd,
     api_server: ComponentSettings,
     controller_manager: ComponentSettings,
@@ -42,7 +43,7 @@ pub struct ClusterConfiguration {
 
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(default)]
-struct Dns {
+struct Addon {
     disabled: bool,
 }
 
@@ -81,6 +82,10 @@ impl ClusterConfiguration {
 
     pub fn has_dns(&self) -> bool {
         !self.dns.disabled
+    }
+
+    pub fn has_kube_proxy(&self) -> bool {
+        !self.proxy.disabled
     }
 
     /// The size in bytes at which etcd takes no more writes, where a flag or the machines of an external etcd set it.

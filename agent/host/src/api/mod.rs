@@ -1,5 +1,6 @@
 //! Kubernetes and etcd as a client sees them.
 
+pub mod addons;
 pub mod admin_client;
 pub mod bootstrap_token;
 pub mod cluster_configuration;
@@ -26,6 +27,7 @@ pub mod read;
 pub mod restored;
 pub mod revocations;
 pub mod setup_record;
+pub mod status_access;
 pub mod tokens;
 pub mod upgrade;
 pub mod volumes;

@@ -54,6 +54,11 @@ impl Fake {
             path if path.ends_with("/cluster-info") => self.cluster_info(),
             path if path.starts_with("/api/v1/nodes/") => self.node(request),
             path if path.starts_with("/api/v1/namespaces/kube-system/pods/") => self.mirror_pod(path),
+            path if path.ends_with("/daemonsets/kube-flannel-ds")
+                || path.ends_with("/daemonsets/kube-proxy") =>
+            {
+                Ok(json!({ "metadata": metadata(path.rsplit('/').next().unwrap_or_default()) }).to_string())
+            }
             path if path.contains("/daemonsets/") => Err(MISSING),
             path if path.ends_with("/extension-apiserver-authentication") => Err(MISSING),
             path if path.contains("/clusterrolebindings") => self.binding(request),

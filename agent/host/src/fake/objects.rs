@@ -7,10 +7,11 @@ use super::cluster::{Answer, Refusal};
 use crate::api::objects::Time;
 use crate::kube::{Method, Request};
 
-const NAMES: [&str; 3] = [
+const NAMES: [&str; 4] = [
     "/configmaps/kindling-setup",
     "/configmaps/kindling-revocations",
     "/clusterrolebindings/kindling:operator:",
+    "/clusterroles/kindling:status",
 ];
 
 impl Fake {

@@ -3,13 +3,16 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::files;
 use host::api::flannel;
+use host::api::kubeadm_addons::KubeadmAddon;
+use host::api::lease::Lock;
 use host::api::read::Reader;
 use host::error::StepError;
 use host::kube::KubeError;
 use host::{Command, Host, read_text};
 use model::file_spec::FileSpec;
-use model::paths::{ADDONS, ADMIN_CONF, APPLIED_ADDONS};
+use model::paths::{ADDONS, ADMIN_CONF, APPLIED_ADDONS, RUN_FOLDER};
 use model::ports::API_SERVER;
 use model::render;
 use model::role::{Kubernetes, NodeSpec};
@@ -51,6 +54,18 @@ pub fn kubectl(spec: &NodeSpec, args: &[&str]) -> Command {
     let server = format!("--server=https://{}:{API_SERVER}", spec.address());
     let args = ["--kubeconfig", ADMIN_CONF].into_iter().chain(args.iter().copied()).chain([server.as_str()]);
     Command::new("kubectl", args).timeout(Duration::from_secs(90))
+}
+
+pub fn install_with_kubeadm(
+    host: &dyn Host,
+    lock: &Lock<'_>,
+    addon: KubeadmAddon,
+    config: &str,
+) -> Result<(), StepError> {
+    let path = format!("{RUN_FOLDER}/kubeadm-{}.yaml", addon.name());
+    files::write(host, &FileSpec::secret(&path, config))?;
+    lock.keep_while(&Command::new("kubeadm", ["init", "phase", "addon", addon.name(), "--config", &path]))?;
+    files::remove(host, path).map(drop)
 }
 
 /// Replaces the flannel settings by those that the cluster runs with. A manifest with another backend would reach each

@@ -160,7 +160,10 @@ fn add(mut registry: Registry, options: &Add) -> CliResult {
         let wanted = Some(cluster_role).filter(|it| *it != "none");
         // The control plane nodes would restore a binding that their ledger still lists.
         let shared = shared.or_else(|error| if wanted.is_some() { Ok(()) } else { Err(error) });
-        shared.and_then(|()| registry.kubernetes().and_then(|kube| rbac::bind(&kube, &user, wanted, false)).map_err(|it| it.to_string())).map_err(|error| {
+        let bind = |kube| {
+            rbac::bind(&kube, &user, wanted, false).and_then(|()| host::api::status_access::reconcile(&kube))
+        };
+        shared.and_then(|()| registry.kubernetes().and_then(bind).map_err(|it| it.to_string())).map_err(|error| {
             let remedy = format!("the node credential already works. When the Kubernetes API responds, repeat the command with --cluster-role {cluster_role}");
             CliError::new(Exit::Failed, format!("wrote {paths}, but cannot bind the ClusterRole: {error}"), remedy)
         })?;

@@ -7,7 +7,7 @@
 //! An [`Observer`] performs all input and output, and judges nothing. [`evaluate()`] is pure, and is the only source of
 //! findings. Every operation ends in [`done`].
 
-mod addons;
+pub mod addons;
 pub mod done;
 mod evaluate;
 mod finding;
@@ -16,7 +16,7 @@ mod observe;
 mod status;
 mod text;
 
-pub use evaluate::evaluate;
+pub use evaluate::{evaluate, evaluate_nodes};
 pub use finding::{Finding, Key, Reason};
 pub use observation::{
     Api, ApiFailure, ApiServerProbe, Gap, Observation, Part, Probe, Route, ServingRequest, Token, VipProbe,

@@ -100,6 +100,12 @@ impl ClusterObjects<'_> {
         record.contains_key(ADOPTED) && !self.spec.adopted
     }
 
+    pub fn deleted_addons(&self, record: &setup_record::Record) -> Result<Vec<&'static str>, StepError> {
+        let (wanted, has_kube_proxy) =
+            (&self.role.kubernetes.images.addons, self.role.setup.kube_proxy.enabled);
+        host::api::addons::deleted(self.client, record, wanted, has_kube_proxy).map_err(api_error)
+    }
+
     /// Compares what the coordinator updates besides kubeadm's ConfigMaps.
     fn setup(&self) -> Result<Vec<Change>, StepError> {
         let (setup, record) = (&self.role.setup, setup_record::read(self.client).map_err(api_error)?);
@@ -107,8 +113,10 @@ impl ClusterObjects<'_> {
             || setup_record::is_rewrite_pending(&record);
         let (installed, addons) = (setup_record::list(&record, ADDONS), &self.role.kubernetes.images.addons);
         let is_missing = |name: &&String| installed.as_ref().is_some_and(|it| !it.contains(name));
+        let deleted = self.deleted_addons(&record)?;
         let found = [
             ("add-ons", addons.iter().filter(is_missing).cloned().collect()),
+            ("deleted add-ons", deleted.into_iter().map(String::from).collect()),
             (
                 "the adopted cluster",
                 Vec::from_iter(self.ends_adoption(&record).then(|| "the end of the migration".to_owned())),

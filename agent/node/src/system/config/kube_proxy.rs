@@ -4,9 +4,8 @@
 
 use serde_json::{Value, json};
 
+use crate::system::addons;
 use crate::system::api::api_error;
-use crate::system::files;
-use host::Command;
 use host::api::admin_client::AdminClient;
 use host::api::kubeadm_addons::KubeadmAddon;
 use host::api::lease::Lock;
@@ -17,8 +16,6 @@ use host::api::setup_record::{self, KUBE_PROXY};
 use host::api::write::{Writer, send};
 use host::error::StepError;
 use host::kube::{KubeError, Method};
-use model::file_spec::FileSpec;
-use model::paths::RUN_FOLDER;
 use model::render::{self, kube_proxy_fields};
 use model::role::setup::Setup;
 use model::text::yaml;
@@ -114,10 +111,7 @@ impl<'a> KubeProxy<'a> {
                     .or_else(|error| error.is_not_found().then_some(()).ok_or(api_error(error)))?;
             }
         } else if fields == [ENABLED] {
-            let path = format!("{RUN_FOLDER}/kubeadm-kube-proxy.yaml");
-            files::write(client.host(), &FileSpec::secret(&path, kubeadm_config))?;
-            lock.keep_while(&Command::new("kubeadm", ["init", "phase", "addon", NAME, "--config", &path]))?;
-            files::remove(client.host(), path)?;
+            addons::install_with_kubeadm(client.host(), lock, KubeadmAddon::KubeProxy, kubeadm_config)?;
         } else if !fields.is_empty() {
             record(Some(format!("{},{RESTART}", self.managed.join(","))))?;
             let patch = Patch {

@@ -3,8 +3,7 @@
 use crate::system::api::api_error;
 use crate::system::ledger::store;
 use host::api::admin_client::{AdminClient, administrator_pair};
-use host::api::operators;
-use host::api::revocations;
+use host::api::{operators, revocations, status_access};
 use host::error::StepError;
 use model::ledger::Ledger;
 use model::role::{ControlPlaneRole, NodeSpec};
@@ -42,5 +41,5 @@ pub fn reconcile(
     for change in operators::restore_bindings(client, &merged, &bindings).map_err(api_error)? {
         log::info!("{change}");
     }
-    Ok(())
+    status_access::reconcile(client).map_err(api_error)
 }

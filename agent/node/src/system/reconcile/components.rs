@@ -27,27 +27,29 @@ pub fn record_addons(client: &AdminClient<'_>, names: &[String]) -> Result<(), S
 }
 
 /// `follow_ups` belong to the generations that the cluster lacks, oldest first. `revision` identifies the last of them.
+/// The add-ons in `deleted` are installed again.
 pub fn update(
     objects: &ClusterObjects<'_>,
     lock: &Lock<'_>,
     record: &Record,
     follow_ups: &[&FollowUp],
+    deleted: &[&str],
     revision: &str,
 ) -> Result<(), StepError> {
     let ClusterObjects { client, spec, role, env } = *objects;
     let restart =
         json!({ "spec": { "template": { "metadata": { "annotations": { REVISION: revision } } } } });
-    KubeProxy::read(client, &role.setup)?.update(
-        lock,
-        &model::render::kubeadm_init(spec, role, env),
-        &restart,
-    )?;
+    let kubeadm_config = model::render::kubeadm_init(spec, role, env);
+    for addon in KubeadmAddon::ALL.into_iter().filter(|it| deleted.contains(&it.name())) {
+        reinstall(client, lock, addon, &kubeadm_config)?;
+    }
+    KubeProxy::read(client, &role.setup)?.update(lock, &kubeadm_config, &restart)?;
 
-    // An add-on that is recorded as installed stays removed if the operator has deleted its objects.
     let (wanted, installed) = (&role.kubernetes.images.addons, setup_record::list(record, ADDONS));
     let is_new = |name: &&String| {
         installed.as_ref().is_some_and(|it| !it.contains(name))
             || follow_ups.iter().any(|it| it.install_addons.contains(name))
+            || deleted.contains(&name.as_str())
     };
     for name in wanted.iter().filter(is_new) {
         let kubernetes = addons::with_running_backend(client, &role.kubernetes).map_err(api_error)?;
@@ -67,6 +69,21 @@ pub fn update(
         send(client, Method::Patch, &KubeadmAddon::Coredns.path(), Some(&restart)).map_err(api_error)?;
     }
     Ok(())
+}
+
+/// Keeps the add-on's ConfigMap, which kubeadm would reset.
+fn reinstall(
+    client: &AdminClient<'_>,
+    lock: &Lock<'_>,
+    addon: KubeadmAddon,
+    kubeadm_config: &str,
+) -> Result<(), StepError> {
+    let kept = client.find_config_map(KUBE_SYSTEM, addon.name()).map_err(api_error)?;
+    lock.check()?;
+    addons::install_with_kubeadm(client.host(), lock, addon, kubeadm_config)?;
+    let Some(kept) = kept else { return Ok(()) };
+    let data = kept.data.into_iter().map(|(key, value)| (key, Some(value))).collect();
+    client.patch_config_map(KUBE_SYSTEM, addon.name(), &Patch { data, ..Patch::default() }).map_err(api_error)
 }
 
 /// CoreDNS exits if it must forward queries and the node has no DNS server.

@@ -231,7 +231,9 @@ impl Update<'_> {
         nodes::forget_registered(client, record, &role.setup)?;
         let follow_ups = Vec::from_iter(entries.iter().map(|(_, it)| &it.details.follow_up));
         let revision = applied.unwrap_or_default();
-        components::update(&objects, lock, record, &follow_ups, revision)?;
+        // Only an apply has shown the operator which add-ons it reinstalls.
+        let deleted = if own_plan.is_some() { objects.deleted_addons(record)? } else { Vec::new() };
+        components::update(&objects, lock, record, &follow_ups, &deleted, revision)?;
         // Without a known generation, nothing shows that the ledger's manifests are the newer ones. The controller
         // installs those that are missing, and the next apply lists the deletions.
         if missed.is_some() && applied.is_some() {

@@ -1,7 +1,6 @@
 //! Collects and prints the health that the nodes report.
 
 use std::collections::BTreeSet;
-use std::fmt::Write;
 
 use serde_json::json;
 use time::OffsetDateTime;
@@ -64,9 +63,15 @@ pub fn subject(fault: &Fault) -> String {
     match fault.kind {
         FaultKind::Step => format!("step {}", fault.name),
         FaultKind::Container => format!("container {}", fault.name),
-        FaultKind::DnsServer => format!("DNS server {}", fault.name),
-        FaultKind::TimeServer => format!("time server {}", fault.name),
         _ => fault.name.clone(),
+    }
+}
+
+/// Describes a fault with its source, unless the cause names that.
+pub fn describe_fault(fault: &Fault) -> String {
+    match fault.kind {
+        FaultKind::DnsServer | FaultKind::TimeServer => fault.cause.clone(),
+        _ => format!("{}: {}", subject(fault), fault.cause),
     }
 }
 
@@ -79,10 +84,7 @@ pub fn summary(result: &Result<NodeStatus, NodeError>) -> String {
     };
     let step = status.step.as_ref().filter(|_| status.agent == Some(State::Running));
     let step = step.map(|Step { number, total, id, detail }| format!("[{number}/{total}] {id}: {detail}"));
-    let parts: Vec<String> = step
-        .into_iter()
-        .chain(status.faults.first().map(|it| format!("{}: {}", subject(it), it.cause)))
-        .collect();
+    let parts: Vec<String> = step.into_iter().chain(status.faults.first().map(describe_fault)).collect();
     match status.agent {
         _ if !parts.is_empty() => shown(&parts.join("; ")),
         Some(State::Done) => "ready".into(),
@@ -91,25 +93,7 @@ pub fn summary(result: &Result<NodeStatus, NodeError>) -> String {
     }
 }
 
-/// Renders a table of the nodes, followed by each fault and warning with its remedy.
-pub fn describe(results: &[Health<'_>]) -> String {
-    let mut faults = String::new();
-    for (node, status) in successes(results) {
-        let name = &node.name;
-        let warnings = status.warnings.iter().map(|it| ("warning: ", it));
-        for (label, fault) in status.faults.iter().map(|it| ("", it)).chain(warnings) {
-            let _ = writeln!(
-                faults,
-                "{name}: {label}{}: {}\n  remedy: {}",
-                shown(&subject(fault)),
-                shown(&fault.cause),
-                shown(&fault.remedy)
-            );
-        }
-    }
-    table_of(results) + if faults.is_empty() { "" } else { "\n" } + &faults
-}
-
+/// Renders a table of the nodes.
 pub fn table_of(results: &[Health<'_>]) -> String {
     let mut rows = vec![row(["NODE", "ROLE", "AGENT", "IMAGE", "UPTIME", "VIP", "STEP"])];
     for (node, result) in results {

@@ -1,6 +1,6 @@
 //! Implements the `kindling node` commands that read one view from each node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
@@ -12,10 +12,12 @@ use crate::client::node_api::results::{PerNode, size, successes};
 use crate::client::node_api::{Fleet, reports};
 use crate::commands::flags::Selector;
 use crate::commands::output::print_results;
+use crate::health::{self, Finding, Observation, Observer, Reason};
 use crate::project::cluster_file::Node;
 use model::error::{CliError, CliResult, Exit};
 use model::node_api::call::{Call, View};
 use model::status::{State, Status};
+use model::text::hidden::shown;
 use model::text::output::short_list;
 use model::text::table;
 
@@ -123,12 +125,17 @@ impl Inspector<'_> {
     }
 
     pub fn status(&self, selector: &Selector) -> CliResult {
-        let results = reports::collect(self.fleet, &self.nodes(selector)?);
-        Ok(match print_results(&results, self.json, || reports::describe(&results)) {
-            _ if successes(&results).any(|(_, status)| !status.faults.is_empty()) => Exit::Failed,
-            Exit::Done if successes(&results).any(|(_, status)| status.agent != Some(State::Done)) => {
-                Exit::Running
-            }
+        let nodes = self.nodes(selector)?;
+        let observed = Observer::new(None, None, Some(self.fleet)).observe_reports(&nodes);
+        let mut findings = health::evaluate_nodes(&self.fleet.cluster, &observed);
+        // The table and the exit code show an agent that is still running.
+        findings.retain(|it| it.reason != Reason::NodeStarting);
+        let results =
+            Vec::from_iter(nodes.iter().map(|node| (*node, observed.reports[node.name.as_str()].clone())));
+        let text = || reports::table_of(&results) + &problems(&observed, &findings);
+        Ok(match print_results(&results, self.json, text) {
+            _ if !findings.is_empty() => Exit::Failed,
+            Exit::Done if observed.responses().any(|(_, it)| it.agent != Some(State::Done)) => Exit::Running,
             exit => exit,
         })
     }
@@ -180,6 +187,21 @@ impl Inspector<'_> {
         let results = self.fleet.each(&self.nodes(selector)?, |node| self.fleet.text(node, &Call::Metrics));
         Ok(print_results(&results, self.json, || prefixed(&results, String::clone)))
     }
+}
+
+/// Formats the findings, followed by the warnings that are no findings.
+fn problems(observed: &Observation, findings: &[Finding]) -> String {
+    let found = BTreeSet::from_iter(findings.iter().map(|it| (it.about.as_str(), it.what.as_str())));
+    let mut text = String::from_iter(findings.iter().map(|it| format!("{it}\n")));
+    for (node, warning) in
+        observed.responses().flat_map(|(node, it)| it.warnings.iter().map(move |it| (node, it)))
+    {
+        let what = reports::describe_fault(warning);
+        if !found.contains(&(node, what.as_str())) {
+            text += &format!("{node}: warning: {}\n  remedy: {}\n", shown(&what), shown(&warning.remedy));
+        }
+    }
+    if text.is_empty() { text } else { format!("\n{text}") }
 }
 
 /// Joins the text of each node. With several nodes, each line starts with the node's name.

@@ -1,6 +1,7 @@
 //! Reports the queries that have failed. What could not be observed is not known to be healthy.
 
 use super::Evaluator;
+use crate::client::node_api::Cause;
 use crate::health::observation::ByNode;
 use crate::health::{ApiFailure, Finding, Part, Reason};
 
@@ -61,7 +62,7 @@ impl Evaluator<'_> {
     fn failed_views<T>(&mut self, subject: &str, results: &ByNode<T>) {
         for (node, error) in results.iter().filter_map(|(node, it)| Some((node, it.as_ref().err()?))) {
             let what = format!("cannot check {subject}: {}", error.cause);
-            if error.reason == crate::client::node_api::Cause::Unsupported {
+            if matches!(error.reason, Cause::Unsupported | Cause::Denied) {
                 self.notes.push(format!("{node}: {what}"));
             } else {
                 self.add(

@@ -12,6 +12,7 @@ mod pod_network;
 mod reports;
 mod roles;
 mod snapshots;
+mod stuck_pods;
 mod versions;
 mod workloads;
 mod writes;
@@ -26,6 +27,7 @@ use crate::client::migration::Migration;
 use crate::project::cluster_file::{self, Cluster};
 use host::api::cluster_configuration::ClusterConfiguration;
 use host::api::dns::Dns;
+use host::api::events::Event;
 use host::api::objects::Node;
 use model::text::output::short_list;
 
@@ -41,6 +43,10 @@ struct Evaluator<'a> {
     listed: BTreeMap<&'a str, &'a cluster_file::Node>,
     /// The nodes that should respond through the node API as others do, and do not.
     silent: BTreeSet<&'a str>,
+    /// The newest event of each pod, by the pod's UID.
+    events: BTreeMap<&'a str, &'a Event>,
+    /// The nodes for which the pod network has a finding. `None` stands for all nodes.
+    without_pod_network: BTreeSet<Option<String>>,
     findings: Vec<Finding>,
     notes: Vec<String>,
 }
@@ -54,17 +60,7 @@ pub fn evaluate(cluster: Option<&Cluster>, observed: &Observation) -> ClusterSta
         let reports = Vec::from_iter(cluster.nodes.iter().filter_map(|node| Some((node, report(node)?))));
         Migration::of(cluster, &api.nodes, &reports)
     });
-    let mut evaluator = Evaluator {
-        cluster,
-        observed,
-        api,
-        kubeadm: api.kubeadm.as_ref().and_then(ClusterConfiguration::of),
-        live: api.nodes.iter().map(|it| (it.name(), it)).collect(),
-        listed: cluster.iter().flat_map(|it| &it.nodes).map(|it| (it.name.as_str(), it)).collect(),
-        silent: Evaluator::silent_nodes(observed, migration.as_ref()),
-        findings: Vec::new(),
-        notes: Vec::new(),
-    };
+    let mut evaluator = Evaluator::new(cluster, observed, api, migration.as_ref());
     let mut status = ClusterStatus {
         version: 1,
         server: api.server.clone(),
@@ -88,7 +84,38 @@ pub fn evaluate(cluster: Option<&Cluster>, observed: &Observation) -> ClusterSta
     ClusterStatus { state, well: findings.is_empty(), findings, notes, ..status }
 }
 
-impl Evaluator<'_> {
+/// Returns the findings of [`evaluate`] that follow from a single node's report.
+pub fn evaluate_nodes(cluster: &Cluster, observed: &Observation) -> Vec<Finding> {
+    let no_api = Api::default();
+    let mut evaluator = Evaluator::new(Some(cluster), observed, &no_api, None);
+    evaluator.faults();
+    evaluator.findings
+}
+
+impl<'a> Evaluator<'a> {
+    fn new(
+        cluster: Option<&'a Cluster>,
+        observed: &'a Observation,
+        api: &'a Api,
+        migration: Option<&Migration>,
+    ) -> Self {
+        let mut events = Vec::from_iter(&api.events);
+        events.sort_by_key(|it| it.last_timestamp);
+        Self {
+            cluster,
+            observed,
+            api,
+            kubeadm: api.kubeadm.as_ref().and_then(ClusterConfiguration::of),
+            live: api.nodes.iter().map(|it| (it.name(), it)).collect(),
+            listed: cluster.iter().flat_map(|it| &it.nodes).map(|it| (it.name.as_str(), it)).collect(),
+            silent: Evaluator::silent_nodes(observed, migration),
+            events: events.into_iter().map(|it| (it.involved_object.uid.as_str(), it)).collect(),
+            without_pod_network: BTreeSet::new(),
+            findings: Vec::new(),
+            notes: Vec::new(),
+        }
+    }
+
     fn check_all(&mut self, status: &mut ClusterStatus) {
         self.api_failure();
         // What a node reports is usually the cause of what the API shows, so it comes first.
@@ -100,6 +127,9 @@ impl Evaluator<'_> {
             status.external_etcd = self.external_etcd();
             status.dns = self.dns();
             self.workloads(&status.dns);
+            self.upstream_dns(&mut status.dns);
+            self.manifests();
+            self.stuck_pods();
             self.pod_network();
             self.network_policies();
             self.writes();
@@ -135,6 +165,15 @@ impl Evaluator<'_> {
 
     fn ready(&self, node: &str) -> bool {
         self.live.get(node).is_some_and(|it| it.is_ready())
+    }
+
+    /// Whether the API's view of the node's pods is current. If not, the node itself is a finding.
+    fn is_up(&self, node: &str) -> bool {
+        self.ready(node) && !self.silent.contains(node)
+    }
+
+    fn lacks_pod_network(&self, node: &str) -> bool {
+        self.without_pod_network.contains(&None) || self.without_pod_network.contains(&Some(node.to_owned()))
     }
 
     fn is_adopted(&self) -> bool {

@@ -6,6 +6,9 @@ use crate::health::{Finding, Reason};
 use host::api::objects::{PRESSURES, Taint};
 use model::image::{ROOT_ANNOTATION, VERSION_LABEL};
 
+/// Above the kubelet's default eviction thresholds, of which the highest is 15%.
+const RECOVERED_FREE_PERCENT: u64 = 20;
+
 impl Evaluator<'_> {
     pub(super) fn nodes(&mut self) -> Vec<NodeRow> {
         let mut rows = Vec::new();
@@ -27,19 +30,18 @@ impl Evaluator<'_> {
             };
             if !row.ready {
                 let why = message("Ready").unwrap_or("no reason reported");
+                let remedy = self.not_ready_remedy(&row.name);
                 self.find_on(
                     Reason::NodeNotReady,
                     &row.name,
                     format!("the Node is not Ready: {why}"),
-                    format!(
-                        "check that the node is powered on, then run `kindling node status {0}` and `kindling node logs {0} --unit kubelet`. If the node is permanently lost, boot a replacement with a seed from `kindling render --node {0}`, or run `kindling node remove {0} --gone`",
-                        row.name
-                    ),
+                    remedy,
                 );
             } else {
                 for pressure in &row.pressure {
                     let why = message(pressure).unwrap_or_default();
-                    let (what, remedy) = (format!("{pressure}: {why}"), pressure_remedy(&row.name, pressure));
+                    let (what, remedy) =
+                        (format!("{pressure}: {why}"), self.pressure_remedy(&row.name, pressure));
                     self.add(
                         Finding::of_node(Reason::NodePressure, &row.name, what, remedy)
                             .with_subject(pressure),
@@ -69,18 +71,43 @@ impl Evaluator<'_> {
         }
         rows
     }
-}
 
-fn pressure_remedy(node: &str, pressure: &str) -> String {
-    match pressure {
-        "DiskPressure" => {
-            format!("give the node a larger disk, then run `kindling reboot {node}` to grow /var")
+    fn not_ready_remedy(&self, node: &str) -> String {
+        match self.observed.report(node).map(|it| it.faults.first()) {
+            Some(Some(fault)) => fault.remedy.clone(),
+            Some(None) => format!(
+                "the node is running and reports no fault: check its route to the endpoint with `kindling node network {node}`, and read `kindling node logs {node} --unit kubelet`"
+            ),
+            None => format!(
+                "check that the node is powered on, then run `kindling node status {node}` and `kindling node logs {node} --unit kubelet`. If the node is permanently lost, boot a replacement with a seed from `kindling render --node {node}`, or run `kindling node remove {node} --gone`"
+            ),
         }
-        "NetworkUnavailable" => format!(
-            "check the pod of the pod network on the node: `kubectl get pods -A --field-selector spec.nodeName={node}`"
-        ),
-        _ => format!(
-            "give the node more resources, or move pods to other nodes; `kubectl describe node {node}` lists its pods"
-        ),
+    }
+
+    fn pressure_remedy(&self, node: &str, pressure: &str) -> String {
+        let pods = format!("kubectl get pods -A --field-selector spec.nodeName={node}");
+        match (pressure, self.free_percent_of_var(node)) {
+            ("DiskPressure", Some(free @ RECOVERED_FREE_PERCENT..)) => format!(
+                "{free}% of /var is free again, and the kubelet clears the condition within five minutes. Limit the ephemeral storage of the pods that it has evicted: `{pods},status.phase=Failed` lists them"
+            ),
+            ("DiskPressure", _) => format!(
+                "run `kindling node disk {node} --usage` to see what fills /var, and delete that. If the node needs the space, enlarge its disk, and run `kindling reboot {node}` to grow /var"
+            ),
+            ("NetworkUnavailable", _) => format!("check the pod network's pod on the node with `{pods}`"),
+            _ => format!(
+                "give the node more resources, or move pods to other nodes; `kubectl describe node {node}` lists its pods"
+            ),
+        }
+    }
+
+    /// Returns the share of free bytes or of free inodes, whichever is lower.
+    fn free_percent_of_var(&self, node: &str) -> Option<u64> {
+        let facts = self.observed.report(node)?.facts.as_ref()?;
+        let space = facts.file_systems.iter().find(|it| it.mount == "/var")?.space?;
+        let percent = |free: u64, all: u64| free.saturating_mul(100).checked_div(all);
+        Some(
+            percent(space.free_bytes, space.bytes)?
+                .min(percent(space.free_inodes, space.inodes).unwrap_or(100)),
+        )
     }
 }

@@ -9,8 +9,9 @@ const REMEDY: &str = "allow the VXLAN UDP port (8472, unless changed in [flannel
 impl Evaluator<'_> {
     pub(super) fn pod_network(&mut self) {
         for Probe { name, error } in &self.api.reached {
-            let is_up = self.ready(name) && !self.silent.contains(name.as_str());
-            if let Some(error) = error.as_ref().filter(|_| is_up) {
+            if let Some(error) =
+                error.as_ref().filter(|_| self.is_up(name) && self.without_pod_network.is_empty())
+            {
                 let what = format!("the API server cannot reach the pods on {name}: {error}");
                 self.add(
                     Finding::new(Reason::PodNetworkUnreachable, "pod network", what, REMEDY)

@@ -19,8 +19,7 @@ fn finding(node: &str, fault: &Fault) -> Finding {
         FaultKind::Backup => Reason::BackupFailing,
         _ => Reason::NodeFault,
     };
-    let what = format!("{}: {}", reports::subject(fault), fault.cause);
-    Finding::of_node(reason, node, what, &fault.remedy).with_subject(&fault.name)
+    Finding::of_node(reason, node, reports::describe_fault(fault), &fault.remedy).with_subject(&fault.name)
 }
 
 impl Evaluator<'_> {
@@ -48,10 +47,15 @@ impl Evaluator<'_> {
             for warning in &status.warnings {
                 match warning.kind {
                     FaultKind::DnsServer | FaultKind::TimeServer if is_local => {
-                        absent_servers.insert(reports::subject(warning));
+                        let kind = if warning.kind == FaultKind::DnsServer { "DNS" } else { "time" };
+                        absent_servers.insert(format!("{kind} server {}", warning.name));
                     }
                     FaultKind::DnsServer | FaultKind::TimeServer => self.add(finding(node, warning)),
-                    _ => self.notes.push(format!("{node}: {}: {}", reports::subject(warning), warning.cause)),
+                    _ => self.notes.push(format!(
+                        "{node}: {}; {}",
+                        reports::describe_fault(warning),
+                        warning.remedy
+                    )),
                 }
             }
             // The Node shows whether a node with a kubelet has started.
@@ -65,7 +69,7 @@ impl Evaluator<'_> {
             }
         }
         if !absent_servers.is_empty() {
-            let servers = Vec::from_iter(absent_servers).join(", ");
+            let servers = Vec::from_iter(absent_servers).join(" and no ");
             self.notes.push(format!("this local cluster has no {servers}"));
         }
     }

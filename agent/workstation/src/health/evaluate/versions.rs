@@ -28,9 +28,9 @@ impl Evaluator<'_> {
                     node.name(),
                     format!("version skew: kubelet {kubelet} is {why} the API server {server}"),
                     if own > api {
-                        "upgrade the control plane nodes first".to_owned()
+                        "upgrade the control plane nodes first, with `kindling upgrade`".to_owned()
                     } else {
-                        format!("boot the node with an image for Kubernetes 1.{} to 1.{api}", api - OLDER)
+                        format!("replace the node: boot an image for Kubernetes 1.{} to 1.{api} with a seed from `kindling render --node {}`", api - OLDER, node.name())
                     },
                 );
             }
@@ -48,7 +48,7 @@ impl Evaluator<'_> {
                 Reason::ApiServerVersionSkew,
                 "API servers",
                 format!("version skew: 1.{low} and 1.{high} are both running, but API servers may differ by at most one minor version"),
-                "upgrade the control plane nodes that run the older version",
+                "finish the upgrade of the control plane nodes with `kindling rollout resume`, or replace those that run the older version",
             );
         }
         let noted = self.kubeadm.as_ref().and_then(|config| minor(config.kubernetes_version.as_ref()?));

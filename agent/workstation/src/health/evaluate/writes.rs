@@ -15,6 +15,8 @@ const MAX_CLOCK_SKEW_SECS: i64 = 60;
 /// etcd's default quota.
 const QUOTA: u64 = 2 << 30;
 
+const CLOCK_REMEDY: &str = "run `kindling node status` to see whose clock is wrong. For a node, list reachable servers in [network] ntp, and run `kindling apply`; otherwise correct this workstation's clock";
+
 impl Evaluator<'_> {
     pub(super) fn writes(&mut self) {
         let now = self.api_time();
@@ -30,7 +32,7 @@ impl Evaluator<'_> {
                 Reason::ClockSkew,
                 "clock",
                 format!("the API server's clock is {} s {way} this workstation's clock", apart.abs()),
-                "set NTP servers for the nodes in [network] ntp; to check for clock skew, run `kindling node status`",
+                CLOCK_REMEDY,
             );
         }
     }
@@ -46,7 +48,7 @@ impl Evaluator<'_> {
                 Reason::ClockSkew,
                 name,
                 format!("the node's clock is {} s ahead of the API server's clock", -age),
-                "set NTP servers for the nodes in [network] ntp; to check for clock skew, run `kindling node status`",
+                CLOCK_REMEDY,
             );
         }
         let late: Vec<&(String, i64)> = ages.iter().filter(|(_, age)| *age > MAX_LEASE_AGE_SECS).collect();
@@ -61,7 +63,9 @@ impl Evaluator<'_> {
             );
             return;
         }
-        for (name, age) in late {
+        for (name, age) in
+            late.into_iter().filter(|(name, _)| !self.silent.contains(name.as_str())).collect::<Vec<_>>()
+        {
             self.find_on(
                 Reason::NodeLeaseStale,
                 name,
@@ -91,7 +95,7 @@ impl Evaluator<'_> {
                 Reason::EtcdNearQuota,
                 "etcd",
                 format!("the database uses {} of its {} quota; etcd rejects writes when the quota is reached", mib(size), mib(quota)),
-                "run `kindling etcd defrag`. If the database stays large, delete what fills it, such as Events and Helm release Secrets, or raise `quota-backend-bytes` in [etcd_args]",
+                "run `kindling etcd defrag`. If the database stays large, delete what fills it, such as Events and Helm release Secrets, or raise `quota-backend-bytes` in [etcd_args] and run `kindling apply`",
             );
         } else {
             self.notes.push(format!("the etcd database uses {} of its {} quota", mib(size), mib(quota)));

@@ -73,7 +73,7 @@ impl<'a> Observer<'a> {
         let nodes = Vec::from_iter(nodes);
         let is_forwarded = self.config.as_ref().is_some_and(|it| connector::is_forwarded_port(&it.server()));
         let (reports, api) = both(
-            || self.fleet.map(|fleet| by_name(reports::collect(fleet, &nodes))).unwrap_or_default(),
+            || self.reports(&nodes),
             || {
                 let queries = Queries::connect(self.config.as_ref()?, self.cluster, is_forwarded);
                 Some(queries.and_then(|it| Ok((it.objects(self.has_all_pods)?, it))))
@@ -96,12 +96,25 @@ impl<'a> Observer<'a> {
                 )
             },
         );
-        let route = Route {
-            is_forwarded,
-            is_local: connector::local_state().is_some(),
-            description: connector::describe(),
-        };
-        Observation { now: OffsetDateTime::now_utc(), route, api, reports, ledgers, snapshots, drift }
+        Observation {
+            now: OffsetDateTime::now_utc(),
+            route: route(is_forwarded),
+            api,
+            reports,
+            ledgers,
+            snapshots,
+            drift,
+        }
+    }
+
+    /// Queries only the reports of these nodes.
+    pub fn observe_reports(&self, nodes: &[&Node]) -> Observation {
+        let reports = self.reports(nodes);
+        Observation { reports, route: route(false), ..Observation::empty(OffsetDateTime::now_utc()) }
+    }
+
+    fn reports(&self, nodes: &[&Node]) -> ByNode<NodeStatus> {
+        self.fleet.map(|fleet| by_name(reports::collect(fleet, nodes))).unwrap_or_default()
     }
 
     /// Reads a view from the nodes of one role that have joined.
@@ -127,6 +140,10 @@ impl<'a> Observer<'a> {
         let nodes = Vec::from_iter(fleet.cluster.nodes.iter().filter(has_report));
         Some(Comparer::new(fleet, &role_file, live).compare(&nodes, true))
     }
+}
+
+fn route(is_forwarded: bool) -> Route {
+    Route { is_forwarded, is_local: connector::local_state().is_some(), description: connector::describe() }
 }
 
 fn by_name<T>(results: Vec<PerNode<'_, T>>) -> ByNode<T> {

@@ -8,9 +8,10 @@ use serde_json::Value;
 
 use super::concurrent::each;
 use super::queries::Queries;
-use crate::health::addons::{NAMESPACES, is_dns};
+use crate::health::addons::is_dns;
 use crate::health::observation::ByNode;
 use crate::health::{Api, Part, Probe};
+use host::api::addons::NAMESPACES;
 use host::api::events::Event;
 use host::api::objects::{Node, Pod};
 use host::api::paths::{self, KUBE_SYSTEM};

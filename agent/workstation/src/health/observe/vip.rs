@@ -54,7 +54,7 @@ pub fn holder(
             return Ok((plane.node.clone(), "the VIP serves this node's API server certificate"));
         }
     }
-    Err("this workstation is on a different network segment, and the API does not record the VIP owner; the owner logs it on its console, see `kindling report`".into())
+    Err("this workstation is on a different network segment, and the API does not record the VIP owner; `kindling node status` shows it".into())
 }
 
 #[cfg(test)]
