@@ -1,6 +1,7 @@
 //! The ports of a node, TCP unless a comment names another protocol
 //! (<https://kubernetes.io/docs/reference/networking/ports-and-protocols/>).
 
+use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 
 /// The API server's port on every control plane, kubeadm's default for `bindPort`.
@@ -53,3 +54,71 @@ pub const CONTROL_PLANE: [Listener; 3] = [
     ("the controller manager", CONTROLLER_MANAGER..=CONTROLLER_MANAGER),
     ("the scheduler", SCHEDULER..=SCHEDULER),
 ];
+
+/// The addresses on which a program listens.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Bind {
+    All,
+    Loopback,
+    Only(Ipv4Addr),
+}
+
+/// A port that Kindling or Kubernetes uses on a node, and that no pod may therefore claim.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Reserved {
+    pub user: &'static str,
+    pub port: u16,
+    /// `TCP` or `UDP`, as in a pod's `ports`.
+    pub protocol: &'static str,
+    pub bind: Bind,
+}
+
+/// What decides which ports a node with a kubelet uses.
+#[derive(Debug, Clone, Copy)]
+pub struct Services {
+    pub is_control_plane: bool,
+    pub has_etcd: bool,
+    pub has_kube_proxy: bool,
+    pub node_api: u16,
+    pub vxlan: Option<u16>,
+    /// The VIP and the port of the endpoint, if its proxy runs on this node.
+    pub proxy: Option<(Ipv4Addr, u16)>,
+}
+
+impl Services {
+    pub fn reserved(&self) -> Vec<Reserved> {
+        const ON_LOOPBACK: [u16; 5] =
+            [ETCD_METRICS, KUBELET_HEALTH, KUBE_PROXY_METRICS, CONTROLLER_MANAGER, SCHEDULER];
+        let one = |user, port| (user, port..=port);
+        let mut listeners =
+            Vec::from_iter(NODE.into_iter().filter(|(user, ports)| {
+                *ports != NODE_PORTS && (self.has_kube_proxy || *user != "kube-proxy")
+            }));
+        listeners.push(one("the node API", self.node_api));
+        if self.is_control_plane {
+            listeners.extend(CONTROL_PLANE);
+            listeners.extend([one("the bootstrap vote", WAITING_ROOM), one("rollouts", UPGRADE)]);
+        }
+        listeners.extend(self.has_etcd.then_some(ETCD));
+        listeners.extend(self.proxy.map(|_| one("the health check of the endpoint's proxy", PROXY_STATS)));
+        let tcp = listeners.into_iter().flat_map(|(user, ports)| {
+            ports.map(move |port| {
+                let bind = if ON_LOOPBACK.contains(&port) { Bind::Loopback } else { Bind::All };
+                Reserved { user, port, protocol: "TCP", bind }
+            })
+        });
+        let endpoint = self.proxy.map(|(vip, port)| Reserved {
+            user: "the API endpoint",
+            port,
+            protocol: "TCP",
+            bind: Bind::Only(vip),
+        });
+        let vxlan = self.vxlan.map(|port| Reserved {
+            user: "flannel's VXLAN",
+            port,
+            protocol: "UDP",
+            bind: Bind::All,
+        });
+        endpoint.into_iter().chain(tcp).chain(vxlan).collect()
+    }
+}

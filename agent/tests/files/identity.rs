@@ -131,6 +131,10 @@ fn files(root: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 /// Serves TLS handshakes with a certificate that `ca` issued `age` ago for one day. Returns the port.
 fn serve(ca: &Pair, age: Duration) -> u16 {
+    serve_at("127.0.0.1:0", ca, age)
+}
+
+fn serve_at(address: &str, ca: &Pair, age: Duration) -> u16 {
     let names = ["kubernetes".to_owned()];
     let leaf =
         Leaf { common_name: "api", organization: None, names: &names, server: true, life: Duration::DAY };
@@ -140,7 +144,7 @@ fn serve(ca: &Pair, age: Duration) -> u16 {
     let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
     let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let config = Arc::new(config.with_single_cert(vec![certificate], key).unwrap());
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let listener = TcpListener::bind(address).unwrap();
     let port = listener.local_addr().unwrap().port();
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
@@ -316,4 +320,29 @@ fn recover_refuses_seeds_without_keys_and_seeds_of_two_clusters() {
     other.succeeds(&["render"]);
     fs::rename(other.0.path("seeds/cp1"), workstation.0.path("seeds/cp2")).unwrap();
     workstation.refuses(&["secrets", "recover"], "belong to different clusters");
+}
+
+#[test]
+fn foreign_server_at_the_vip_of_a_running_cluster_is_not_taken_for_another_cluster() {
+    if nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).is_err() {
+        return crate::support::here::skip("a network namespace needs root");
+    }
+    let script = "ip link set lo up && ip address add 10.0.0.1/24 dev lo";
+    assert!(Command::new("sh").args(["-c", script]).status().unwrap().success());
+    let workstation = Workstation::new(8443, &NEW);
+    let file = fs::read_to_string(workstation.0.path("cluster.toml")).unwrap();
+    let stacked = r#"by = "stacked", vip = "10.0.0.10", proxy = "haproxy""#;
+    workstation.0.write("cluster.toml", &file.replace(r#"by = "external", host = "127.1""#, stacked));
+    serve_at("10.0.0.10:8443", &OLD.ca, Duration::ZERO);
+    workstation.refuses(&["render", "--node", "w1"], "--new-cluster");
+    serve_at("10.0.0.11:6443", &NEW.ca, Duration::ZERO);
+    for args in RENDERS {
+        let text = workstation.refuses(args, "another server responds at the endpoint 10.0.0.10:8443");
+        assert!(
+            text.contains("--server https://10.0.0.11:6443")
+                && !text.contains("recover")
+                && !text.contains("--new-cluster"),
+            "{text}"
+        );
+    }
 }

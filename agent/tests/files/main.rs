@@ -16,6 +16,7 @@ mod first_hour;
 mod formation;
 mod golden;
 mod help;
+mod host_ports;
 mod hypervisors;
 mod identity;
 mod install;

@@ -200,8 +200,9 @@ impl Failure {
     }
 }
 
-/// The IDs of the steps that other code looks up in the status record.
+/// The IDs of the steps and boot phases that other code looks up in the status record.
 pub mod step_id {
+    pub const CHECK_FENCE: &str = "check-fence";
     pub const PREFLIGHT: &str = "preflight";
     pub const INIT: &str = "init";
     pub const JOIN: &str = "join";

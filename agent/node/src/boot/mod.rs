@@ -16,6 +16,7 @@ pub use context::Environment;
 use context::{Boot, Next, PhaseResult};
 use host::Host;
 use model::error::Exit;
+use model::status::step_id;
 
 /// The boot sequence. The agent runs it at each boot, and again after a failure that a retry may fix.
 pub const PHASES: &[Phase] = &[
@@ -37,7 +38,7 @@ pub const PHASES: &[Phase] = &[
     Phase::new("restore-certificates", Warn, recovery::restore_certificates),
     Phase::new("restore-manifests", Warn, recovery::restore_manifests),
     Phase::new("finish-restore", Stop, recovery::finish_restore),
-    Phase::new("check-fence", Stop, recovery::check_fence),
+    Phase::new(step_id::CHECK_FENCE, Stop, recovery::check_fence),
     Phase::new("finish-rejoin", Stop, recovery::finish_rejoin),
     // These phases need the network.
     Phase::new("wait-for-dhcp", Warn, network::wait_for_dhcp),

@@ -129,4 +129,6 @@ pub enum Reason {
     VolumeLost,
     /// A node cannot create the sandbox or the network of a pod.
     PodSandboxFailing,
+    /// A pod claims a port that Kindling uses on its node.
+    PortClaimed,
 }

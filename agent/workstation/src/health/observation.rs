@@ -104,7 +104,7 @@ pub struct Api {
     /// The Leases of the Nodes, which each kubelet renews.
     pub leases: Vec<Lease>,
     /// The pods in kube-system and in the add-ons' namespaces. From other namespaces: the pending pods, the pods in
-    /// [`Self::events`], and the pods on control plane nodes and on Ready nodes whose node API has failed.
+    /// [`Self::events`], and the pods on control plane nodes and on a limited number of workers.
     pub pods: Vec<Pod>,
     /// The DaemonSets of all namespaces.
     pub daemon_sets: Vec<Controller>,

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::snapshot::{Snapshot, Workload};
-use crate::api::objects::{Node, Pod, Quantities, Taint};
+use crate::api::objects::{Node, Pod, Port, Quantities, Taint};
 
 /// The prefix of the taints that Kubernetes derives from a node's conditions and from its cordon.
 const CONDITION_TAINT: &str = "node.kubernetes.io/";
@@ -162,7 +162,10 @@ impl<'a> Placement<'a> {
                 let used = used.fold(amount, |sum, (_, it)| sum.saturating_add(it.get(name)));
                 amount == 0 || used <= node.status.allocatable.get(name)
             };
-            let is_taken = |port| self.neighbors(node).flat_map(Pod::host_ports).any(|it| it == port);
+            let is_taken = |port: &Port| {
+                let mut taken = self.neighbors(node).flat_map(Pod::host_ports);
+                taken.any(|it| (it.host_port, &it.protocol) == (port.host_port, &port.protocol))
+            };
             requests.iter().all(has_room)
                 && self.admits(node, pod)
                 && !pod.host_ports().any(is_taken)

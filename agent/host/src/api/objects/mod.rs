@@ -17,7 +17,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 pub use self::time::Time;
 pub use budget::PodDisruptionBudget;
 pub use node::{Address, Node, NodeInfo, PRESSURES, Taint};
-pub use pod::{ContainerStatus, Phase, Pod, ROOT_CA};
+pub use pod::{ContainerStatus, Phase, Pod, Port, ROOT_CA, Spec as PodSpec};
 pub use resources::{Quantities, Resources};
 pub use selector::{NodeSelector, Selector};
 pub use workload::{Controller, PersistentVolume, ResourceQuota};

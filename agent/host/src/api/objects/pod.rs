@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::{
-    Condition, Metadata, NodeSelector, Quantities, Resources, Selector, Taint, Time, Truth, condition,
+    Condition, Metadata, Node, NodeSelector, Quantities, Resources, Selector, Taint, Time, Truth, condition,
     is_true, or_default,
 };
 
@@ -41,6 +41,33 @@ pub struct Spec {
     pub priority: i32,
     #[serde(deserialize_with = "or_default")]
     pub volumes: Vec<Volume>,
+}
+
+impl Spec {
+    /// Returns the ports that the pod uses on its node. Unlike a Pod, a template has no `hostPort` for the host network.
+    pub fn node_ports(&self) -> impl Iterator<Item = &Port> {
+        let sidecars = self.init_containers.iter().filter(|it| it.restart_policy.is_some());
+        let ports = self.containers.iter().chain(sidecars).flat_map(|it| &it.ports);
+        ports.filter(|it| self.host_network || it.host_port != 0)
+    }
+
+    /// Whether the node's name, labels and taints admit the pod. The taints for the node's conditions do not count.
+    pub fn may_run_on(&self, node: &Node) -> bool {
+        // A pod with a node name bypasses the scheduler.
+        let is_ignored = |taint: &Taint| match taint.effect.as_str() {
+            _ if taint.key.starts_with("node.kubernetes.io/") => true,
+            "NoSchedule" => self.node_name.is_some(),
+            effect => effect != "NoExecute",
+        };
+        self.node_name.as_ref().is_none_or(|it| it == node.name())
+            && self.node_selector.iter().all(|(key, value)| node.metadata.is_labelled(key, value))
+            && self.affinity.node_affinity.iter().flat_map(|it| &it.required).all(|it| it.matches(node))
+            && node
+                .spec
+                .taints
+                .iter()
+                .all(|taint| is_ignored(taint) || self.tolerations.iter().any(|it| it.covers(taint)))
+    }
 }
 
 /// The kinds of volume that affect a drain or a key rotation. At most one field is set.
@@ -133,6 +160,9 @@ pub struct Container {
 pub struct Port {
     /// Zero unless the port is bound on the node.
     pub host_port: u16,
+    #[serde(rename = "hostIP")]
+    pub host_ip: String,
+    pub container_port: u16,
     pub protocol: String,
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::{Condition, Metadata, NodeSelector, Quantities, condition, or_default};
+use super::{Condition, Metadata, NodeSelector, PodSpec, Quantities, condition, or_default};
 
 /// A DaemonSet, a Deployment or a StatefulSet.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
@@ -49,7 +49,7 @@ pub struct Ordinals {
 #[serde(default)]
 pub struct Template {
     pub metadata: TemplateMetadata,
-    pub spec: TemplateSpec,
+    pub spec: PodSpec,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
@@ -57,13 +57,6 @@ pub struct Template {
 pub struct TemplateMetadata {
     #[serde(deserialize_with = "or_default")]
     pub annotations: BTreeMap<String, String>,
-}
-
-#[derive(Debug, Clone, Default, PartialEq, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct TemplateSpec {
-    /// The pods bypass the scheduler if this is set.
-    pub node_name: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]

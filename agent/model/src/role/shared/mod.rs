@@ -31,7 +31,7 @@ pub use images::Images;
 pub use kube_proxy::{KubeProxy, KubeProxyMode};
 pub use kubelet::KubeletSettings;
 pub use networking::Networking;
-pub use node::NodeSettings;
+pub use node::{NodeSettings, own_label};
 pub use registries::{
     CAPITALS, Passwords, Registry, basic, has_capitals, host_of, is_registry_host, path_of, quoted,
     refuse_secret, registries,

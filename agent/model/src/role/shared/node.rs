@@ -126,7 +126,7 @@ fn may_kubelet_set(label: &str) -> bool {
 }
 
 /// The true value of a label that each kubelet gives its Node by itself. A pod that asks for a Node by it would find a false one.
-fn own_label(key: &str, name: Option<&DnsName>) -> Option<String> {
+pub fn own_label(key: &str, name: Option<&DnsName>) -> Option<String> {
     match key.strip_prefix("beta.").unwrap_or(key) {
         "kubernetes.io/hostname" => name.map(ToString::to_string),
         "kubernetes.io/os" => Some("linux".to_owned()),

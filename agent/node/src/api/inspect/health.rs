@@ -12,7 +12,7 @@ use model::health::{Diagnosis, Log, Unit, diagnose};
 use model::node_api::views::{Fault, FaultKind, NodeStatus, Step};
 use model::paths::{BACKUP_ERROR, ETCD_MEMBER, RESTORING, unit};
 use model::role::NodeSpec;
-use model::status::{State, Status, StepState};
+use model::status::{State, Status, StepState, step_id};
 use model::text::hidden::short;
 
 /// The agent starts only after cloud-init and the network.
@@ -76,7 +76,7 @@ fn add_agent(status: &mut NodeStatus, host: &dyn Host, agent: Option<&Unit>, rec
         _ => None,
     };
     let record = record.filter(|it| Some(it.state) == status.agent);
-    let steps = record.map_or(&[][..], |it| &it.steps);
+    let steps = record.filter(|it| it.phase_failure().is_none()).map_or(&[][..], |it| &it.steps);
     let current =
         steps.iter().enumerate().find(|(_, it)| !matches!(it.state, StepState::Done | StepState::Unchanged));
     status.step = current.map(|(index, step)| Step {
@@ -85,9 +85,15 @@ fn add_agent(status: &mut NodeStatus, host: &dyn Host, agent: Option<&Unit>, rec
         id: step.id.clone(),
         detail: step.detail.as_ref().unwrap_or(&step.title).clone(),
     });
-    if let Some(failure) = record.and_then(|it| it.failure.clone()) {
-        status.faults.push(fault(FaultKind::Step, &failure.step, failure.cause, failure.remedy));
-    } else if let (Some(Unit { name, state, detail, .. }), Some(State::Failed), false) =
+    let (faults, warnings) = record.map(status_record::problems).unwrap_or_default();
+    // The fence is reported whether or not the agent has run into it.
+    let is_fenced = status.fenced;
+    status.faults.extend(faults.into_iter().filter(|it| !(is_fenced && it.name == step_id::CHECK_FENCE)));
+    status.warnings.extend(warnings);
+    if record.is_some_and(|it| it.failure.is_some()) {
+        return;
+    }
+    if let (Some(Unit { name, state, detail, .. }), Some(State::Failed), false) =
         (agent, status.agent, status.fenced)
     {
         let log = units::last_lines(host, name, false);

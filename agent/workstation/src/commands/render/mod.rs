@@ -309,7 +309,7 @@ fn token_for(
     };
     match &error {
         TokenError::Untrusted { at, .. } if check == IdentityCheck::SeedsAndEndpoint => {
-            return Err(running::other_cluster_at(at));
+            return Err(running::foreign_server_at(at, cluster, secrets, access));
         }
         // TLS rejects a certificate's dates before it checks the issuer.
         TokenError::Silent { source: KubeError::Ended { .. } | KubeError::Clock { .. }, .. }

@@ -1,5 +1,6 @@
 //! Finds out whether the cluster is running, and refuses to render if another one is.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::client::connector;
@@ -7,11 +8,13 @@ use crate::client::kubernetes::endpoint::{self, Answer};
 use crate::client::kubernetes::token::{self, ApiAccess, TokenError};
 use crate::client::ledger::{self, Owner};
 use crate::client::node_api::results::successes;
-use crate::project::cluster_file::Cluster;
+use crate::project::cluster_file::{Cluster, Node};
 use crate::project::secrets::Secrets;
 use model::error::{CliError, Exit};
 use model::node_api::call::View;
 use model::node_api::views::NodeStatus;
+use model::ports::API_SERVER;
+use model::role::types::RoleName;
 
 /// Before the bootstrap, each render waits this long for the nodes.
 const NODE_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -49,7 +52,7 @@ pub fn check_endpoint(cluster: &Cluster, secrets: &Secrets, access: &ApiAccess) 
         },
         Answer::SameCa => Ok(true),
         Answer::Unreachable => Ok(false),
-        Answer::OtherCa => Err(other_cluster_at(&at.to_string())),
+        Answer::OtherCa => Err(foreign_server_at(&at.to_string(), cluster, secrets, access)),
         Answer::NoRoute(error) => Err(CliError::new(
             Exit::Config,
             format!("cannot determine which cluster runs at {at}: {error}; nothing was written"),
@@ -65,7 +68,28 @@ pub fn check_endpoint(cluster: &Cluster, secrets: &Secrets, access: &ApiAccess) 
     }
 }
 
-pub fn other_cluster_at(at: &str) -> CliError {
+/// Returns the error for an endpoint whose certificate the cluster's CA has not signed.
+pub fn foreign_server_at(at: &str, cluster: &Cluster, secrets: &Secrets, access: &ApiAccess) -> CliError {
+    let api_server = |node: &Node| SocketAddr::from((node.address.ip(), API_SERVER));
+    let is_ours =
+        |address: &SocketAddr| endpoint::probe(&(*address).into(), &secrets.server_trust()) == Answer::SameCa;
+    let mut servers = cluster.with_role(RoleName::ControlPlane).map(api_server);
+    let is_direct = *access == ApiAccess::Endpoint && !is_forwarded(cluster, access).unwrap_or(true);
+    match is_direct.then(|| servers.find(is_ours)).flatten() {
+        Some(server) => CliError::new(
+            Exit::Config,
+            format!(
+                "another server responds at the endpoint {at}, although this cluster's API server responds at {server}; nothing was written"
+            ),
+            format!(
+                "run `kindling status`, which names a pod that claims the endpoint's port; otherwise look for another host with that address. To render meanwhile, add --server https://{server}"
+            ),
+        ),
+        None => other_cluster_at(at),
+    }
+}
+
+fn other_cluster_at(at: &str) -> CliError {
     CliError::new(
         Exit::Config,
         format!(

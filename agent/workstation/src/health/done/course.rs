@@ -66,7 +66,7 @@ pub fn of(finding: &Finding, observation: &Observation) -> Course {
         | ManifestNotApplied
         | EtcdNearQuota
         | NetworkPolicyNotEnforced => Course::Passing,
-        CertificateExpiresSoon | RoleMismatch | VolumeLost => Course::Lasting,
+        CertificateExpiresSoon | RoleMismatch | VolumeLost | PortClaimed => Course::Lasting,
     }
 }
 

@@ -9,6 +9,7 @@ mod ledgers;
 mod network_policies;
 mod nodes;
 mod pod_network;
+mod ports;
 mod reports;
 mod roles;
 mod snapshots;
@@ -147,6 +148,7 @@ impl<'a> Evaluator<'a> {
         self.tokens();
         status.vip = self.vip();
         self.gaps();
+        self.ports();
         self.drift();
         self.notes.extend(self.observed.route.description.clone());
     }

@@ -25,8 +25,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The limit on the pods that are read because of an event. The kubelet repeats the events of a pod that stays stuck, so
 /// those are the newest.
 const MAX_EVENT_PODS: usize = 64;
-/// The limit on the nodes whose pods are listed because their node API has failed.
-const MAX_SILENT_NODES: usize = 16;
+/// The limit on the workers whose pods are listed. In a larger cluster, these are the workers whose node API has failed.
+const MAX_LISTED_WORKERS: usize = 32;
 
 /// Adds the pods that `pods` lacks.
 pub fn merge(pods: &mut Vec<Pod>, more: Vec<Pod>) {
@@ -53,8 +53,9 @@ impl Queries<'_> {
     pub(super) fn other_pods(&self, api: &Api, reports: &ByNode<NodeStatus>) -> Vec<Pod> {
         let is_silent = |node: &&Node| node.is_ready() && matches!(reports.get(node.name()), Some(Err(_)));
         let (planes, workers): (Vec<_>, Vec<_>) = api.nodes.iter().partition(|it| it.is_control_plane());
-        let silent = workers.into_iter().filter(is_silent).take(MAX_SILENT_NODES);
-        let nodes = Vec::from_iter(planes.into_iter().chain(silent));
+        let is_small = workers.len() <= MAX_LISTED_WORKERS;
+        let workers = workers.into_iter().filter(|it| is_small || is_silent(it)).take(MAX_LISTED_WORKERS);
+        let nodes = Vec::from_iter(planes.into_iter().chain(workers));
         let on_nodes = each(&nodes, |node| self.or_gap(Part::OtherPods, self.kube.pods_on(node.name())));
 
         let mut known = BTreeSet::from_iter(api.pods.iter().map(|it| it.metadata.uid.as_str()));

@@ -7,6 +7,7 @@ use schemars::{JsonSchema, Schema};
 use serde_json::json;
 
 use super::manifest::{self, Prepared};
+use super::workload::Workloads;
 use host::input_file;
 use model::config::UNKNOWN_PASSWORD;
 use model::role::manifest::{MAX_MANIFEST_BYTES, Manifest, Mode};
@@ -250,6 +251,7 @@ pub struct ManifestFacts {
     pub without_mode: BTreeSet<String>,
     pub network_policies: Vec<String>,
     pub has_policy_enforcer: bool,
+    pub with_host_ports: Vec<Workloads>,
 }
 
 pub fn manifests(
@@ -273,6 +275,18 @@ pub fn manifests(
             .network_policies
             .extend(prepared.network_policies.iter().map(|it| format!("{it} in {}", content.name)));
         facts.has_policy_enforcer |= prepared.has_policy_enforcer;
+        if !prepared.with_host_ports.is_empty() {
+            let key = if content.source.is_some() { "source" } else { "content" };
+            facts.with_host_ports.push(Workloads {
+                key: s.path_of(key),
+                span: s.span_of(key),
+                file: content
+                    .source
+                    .as_ref()
+                    .map_or_else(|| content.name.to_string(), |it| it.display().to_string()),
+                workloads: std::mem::take(&mut prepared.with_host_ports),
+            });
+        }
         if !reading.lenient {
             known.append(&mut prepared.namespaces);
             if let Some(name) = namespace.filter(|it| !known.contains(it)) {

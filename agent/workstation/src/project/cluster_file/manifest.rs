@@ -9,6 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::network_policies::is_enforcer;
+use super::workload::Workload;
 use model::role::manifest::documents::{self, Document, Object};
 use model::text::hidden::shown;
 use model::text::yaml::tree::Node;
@@ -39,6 +40,7 @@ pub struct Prepared {
     pub namespaces: BTreeSet<String>,
     pub network_policies: Vec<String>,
     pub has_policy_enforcer: bool,
+    pub with_host_ports: Vec<Workload>,
 }
 
 pub fn prepare(text: &str, namespace: Option<&str>) -> Prepared {
@@ -124,6 +126,7 @@ impl Prepared {
                     "split the object, or put the data into a container image or a volume",
                 ));
             }
+            self.with_host_ports.extend(Workload::read(document, object, describe(object)));
             match object.kind {
                 // Other pod networks have kinds of this name, which the API server accepts only with their CRDs.
                 Some("NetworkPolicy") if object.api_version == Some("networking.k8s.io/v1") => {

@@ -14,6 +14,7 @@ pub mod edit;
 mod features;
 mod hardening;
 mod host_keys;
+pub mod host_ports;
 mod manifest;
 mod metallb;
 mod network;
@@ -25,6 +26,7 @@ mod routes;
 pub mod schema;
 mod security;
 mod subnets;
+mod workload;
 
 use std::path::Path;
 
@@ -91,7 +93,12 @@ impl Cluster {
             findings
                 .lenient_if(purpose != Purpose::Installation, || check::network_policies(&draft, findings));
             check::cluster(&draft, findings);
-            if root.findings().has_errors() { None } else { Cluster::of(draft) }
+            let workloads = std::mem::take(&mut draft.features.manifest_facts.with_host_ports);
+            let cluster = if findings.has_errors() { None } else { Cluster::of(draft) }?;
+            findings.lenient_if(purpose != Purpose::Installation, || {
+                check::host_ports(&cluster, &workloads, findings)
+            });
+            Some(cluster)
         });
         read.map_err(explain).map_err(check::ipv6::explain_unsupported)
     }
