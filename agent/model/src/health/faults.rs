@@ -22,6 +22,8 @@ const CORRUPT_REMEDY: &str =
 const OUTDATED_LOG: &str = "Was the raft log corrupted, truncated, or lost?";
 /// How long a daemon may take to respond after its start.
 const START_SECS: u64 = 30;
+/// How long the agent may take to start the units of a node that has joined.
+const AGENT_START_SECS: u64 = 120;
 
 /// A log whose last lines may explain a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -169,8 +171,16 @@ impl Rules<'_> {
     }
 
     fn is_down(&self, unit: &Unit) -> bool {
-        let is_agent_done = self.facts.unit(unit::AGENT).is_some_and(|it| it.state == "active");
-        unit.state == "failed" || (unit.state == "inactive" && is_agent_done)
+        // The agent may be about to start the unit. On a node that has joined, it may also be waiting for it.
+        let is_waiting = |agent: &Unit| {
+            agent.state == "activating"
+                && agent.age_secs >= AGENT_START_SECS
+                && self.facts.joined
+                && unit.required
+        };
+        let is_due = |agent: &Unit| agent.state == "active" || (is_waiting(agent) && !self.facts.fenced);
+        unit.state == "failed"
+            || (unit.state == "inactive" && self.facts.unit(unit::AGENT).is_some_and(is_due))
     }
 
     /// The agent reports its own failures. A periodic job is retried, and is judged by its results.
@@ -204,13 +214,14 @@ impl Rules<'_> {
             self.fault(FaultKind::RestartLoop, name, cause, remedy);
         } else if self.is_down(unit) {
             let log = (self.read_log)(Log::Unit(name));
-            let remedy = match unit.enabled {
-                _ if self.outdated_etcd(&log) => return,
-                false => format!("{restore}. If the service does not start, {logs}"),
-                true if SERVICES.contains(&service) => {
+            if self.outdated_etcd(&log) {
+                return;
+            }
+            let remedy = match SERVICES.contains(&service) {
+                true => {
                     format!("run `kindling node restart {service} NODE`. If the service stops again, {logs}")
                 }
-                true => format!("{logs}, and `kindling reboot NODE --direct` to start the service again"),
+                false => format!("{logs}, and `kindling reboot NODE --direct` to start the service again"),
             };
             let cause = format!("{state} ({detail}){}", quoted("last message", &log));
             self.fault(FaultKind::Service, name, cause, remedy);

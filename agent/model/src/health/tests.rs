@@ -128,6 +128,9 @@ fn required_unit_must_run_even_if_it_was_disabled() {
     facts.units[0].required = true;
     assert_eq!(kinds(&facts), [FaultKind::Service]);
     facts.units[2].state = "activating".into();
+    assert_eq!(kinds(&facts), [FaultKind::Service]);
+    assert_eq!(kinds(&Facts { joined: false, ..facts.clone() }), []);
+    facts.units[2].age_secs = 10;
     assert_eq!(kinds(&facts), []);
 }
 

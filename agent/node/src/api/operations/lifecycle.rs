@@ -8,7 +8,9 @@ use crate::reset::{self, Reset};
 use crate::rollout::node::stop_for_reboot;
 use crate::rollout::state::upgrade_state;
 use crate::system::config::trial;
+use crate::system::health::units;
 use crate::system::kubeadm_files::COMPONENTS;
+use crate::system::status_record;
 use crate::system::systemd::{self, Action};
 use crate::system::{interrupt, quorum, static_pods};
 use host::api::etcd::Etcd;
@@ -19,8 +21,8 @@ use model::config::change::Outage;
 use model::config::trial::Trial;
 use model::config::{CompareRequest, Scope};
 use model::paths::{ETCD_MEMBER, ROLE_FILE, unit};
-use model::role::Role;
 use model::role::components::Component;
+use model::role::{NodeSpec, Role};
 use model::upgrade::{DesiredState, Phase};
 
 /// Longer than the kubelet's maximum restart backoff of five minutes.
@@ -69,7 +71,15 @@ impl Run<'_> {
             && self.spec()?.control_plane().is_some()
             && (!is_etcd || self.spec()?.has_etcd());
         let unit = format!("{service}.service");
-        if !is_static_pod && !systemd::is_enabled(self.host, &unit) {
+        let is_disabled = !is_static_pod && !systemd::is_enabled(self.host, &unit);
+        // Until a node has joined, the agent decides when a unit may start. A load balancer joins nothing.
+        let has_joined =
+            || status_record::load(self.host).is_ok_and(|it| it.is_some_and(|it| it.has_joined()));
+        let is_required = |spec: &NodeSpec| {
+            units::required(spec).contains(&unit.as_str())
+                && (matches!(spec.role, Role::LoadBalancer(_)) || has_joined())
+        };
+        if is_disabled && !self.spec().is_ok_and(is_required) {
             return Err(StepError::permanent(
                 format!("this node does not run {service}"),
                 "choose a service from `kindling node services NODE`",
@@ -87,6 +97,10 @@ impl Run<'_> {
                     .is_some_and(|(etcd, spec)| etcd.answers(spec.address()).is_ok())
             };
             let had_quorum = has_quorum();
+            if is_disabled {
+                self.host.run(&Command::new("systemctl", ["unmask", &unit]))?;
+                self.host.run(&systemd::command(Action::Enable, &unit))?;
+            }
             if is_static_pod {
                 static_pods::stop_component(self.host, service, STOP_GRACE_PERIOD)?;
                 self.wait_until("the kubelet has not started the container yet", || {

@@ -29,7 +29,8 @@ pub(super) fn of_runtime(runtime: RuntimeName) -> &'static [&'static str] {
     }
 }
 
-fn required(spec: &NodeSpec) -> Vec<&'static str> {
+/// Returns the units without which the node cannot fulfill its role.
+pub fn required(spec: &NodeSpec) -> Vec<&'static str> {
     let runtime = spec.kubernetes().map_or(&[][..], |it| of_runtime(it.runtime));
     let others = [
         spec.kubernetes().map(|_| unit::KUBELET),
