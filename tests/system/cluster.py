@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from commands import ROOT, eventually, run
+from dns_server import DnsServer
 from workstation import API_PORT, Kindling, Kubectl
 
 NETWORKS = Path("/run/netns")
@@ -58,6 +59,7 @@ class Cluster:
         self.directory = self.work / "cluster"
         self.kindling = Kindling(self._network, self.directory)
         self.kubectl = Kubectl(self._network, image.kubectl, self.directory / "seeds/admin.conf")
+        self.dns_server = DnsServer(self.gateway, self.work / "dnsmasq.pid")
 
     @property
     def nodes(self):
@@ -108,6 +110,7 @@ class Cluster:
         (directory / "objects.txt").write_text(objects.output)
 
     def remove(self):
+        self.dns_server.stop()
         if self.state.exists():
             self.kindling("down", "--state", self.state)
         if self._network.exists():

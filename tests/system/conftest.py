@@ -20,6 +20,8 @@ class Topology:
     name: str
     driver: str = "machines"
     kubernetes: str = ""
+    # The optional add-ons whose images are baked in, separated by spaces.
+    addons: str = ""
 
     @classmethod
     def of(cls, item):
@@ -37,12 +39,15 @@ class Clusters:
     def get(self, topology):
         if topology != self.topology:
             self.release()
-            image = bake(topology.kubernetes, disk=topology.driver == "qemu")
+            options = {"ADDONS": topology.addons} if topology.addons else {}
+            image = bake(topology.kubernetes, disk=topology.driver == "qemu", **options)
             self.topology, self.current = topology, Cluster(topology.name, image, topology.driver)
-            if not (self.keep and self.current.exists()):
+            if self.keep and self.current.exists():
+                self.current.wait_until_healthy()
+            else:
                 self.current.render()
                 self.current.up()
-            self.current.wait_until_healthy()
+                self.current.kindling("status")
         return self.current
 
     def release(self):

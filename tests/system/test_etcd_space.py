@@ -85,7 +85,7 @@ def repair_by_raising_the_quota(cluster, kubectl):
     cluster.kindling.edit(quota_table(QUOTA), "")
     cluster.kindling("apply", "--direct", node, "--force", "--yes")
     cluster.kindling("etcd", "defrag")
-    eventually(lambda: create_secrets(kubectl, "data", 1))
+    create_secrets(kubectl, "data", 1)
     cluster.kindling("rollout", "abort")
     eventually(lambda: cluster.kindling.json("rollout", "status", exit=None)["state"] == "aborted", 300)
     cluster.kindling("apply", "--yes")

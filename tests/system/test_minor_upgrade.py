@@ -42,4 +42,4 @@ def test_minor_upgrade_succeeds_if_the_endpoint_is_one_of_three_nodes(cluster):
     assert outage.result() < MAX_OUTAGE_SECONDS
     assert cluster.kubectl.json("version")["serverVersion"]["gitVersion"] == image.kubernetes != cluster.image.kubernetes
     assert {node["status"]["nodeInfo"]["kubeletVersion"] for node in cluster.kubectl.items("nodes")} == {image.kubernetes}
-    cluster.wait_until_healthy()
+    cluster.kindling("status")

@@ -39,6 +39,7 @@ def test_interrupted_and_repeated_restore_keeps_the_original_data(cluster, kubec
     repeated = cluster.kindling("restore", file, "--yes").output
     assert f"{node.name}:{original}" in repeated and "were not checked" not in repeated
     assert config_maps(kubectl) == set()
+    cluster.kindling("status")
     assert f"{node.name}:{original}" in cluster.kindling("restore", "--undo", "--dry-run").output
 
     cluster.kindling("snapshot", "now")
@@ -99,6 +100,7 @@ def test_every_external_etcd_member_keeps_the_replaced_data(cluster, kubectl):
 
     cluster.kindling("restore", f"{members[0].name}:latest", "--yes")
     assert config_maps(kubectl) == set()
+    cluster.kindling("status")
     cluster.kindling("restore", "--undo", "--yes")
     assert config_maps(kubectl) == {"precious"}
 

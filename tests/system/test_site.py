@@ -43,8 +43,8 @@ def test_names_in_local_resolve_through_dns(cluster, site):
 
     worker.power("off")
     worker.power("on")
-    eventually(lambda: resolves_all_names(worker), 300)
-    cluster.wait_until_healthy()
+    cluster.kindling("status", "--watch")
+    assert resolves_all_names(worker)
     pull = worker.run("crictl", "pull", f"{NAMES[0]}:5000/app:1", exit=1)
     assert f"dial tcp {SERVER}:5000" in pull.output
 

@@ -19,9 +19,8 @@ def simulate(unresponsive: int, what: str = "status") -> float:
     return float(json.loads(output)["seconds"])
 
 
-def build_simulator() -> None:
-    # The simulator is not what is measured, so a debug build is enough.
-    subprocess.run(["image/cargo", "build", "--locked", "--release", "--features=simulations", "--example=thousand_nodes"], check=True)
+def build_simulator(name: str = "thousand_nodes") -> None:
+    subprocess.run(["image/cargo", "build", "--locked", "--release", "--features=simulations", f"--example={name}"], check=True)
 
 
 def measure(count: int) -> dict[str, Any]:
