@@ -16,7 +16,7 @@ use crate::coordinator::upgrade_data;
 use crate::support::spec;
 use crate::upgrade::{NEW, node, stored, upgrade_spec};
 
-const MANIFEST: &str = "kind: DaemonSet\nmetadata: {name: net, namespace: cni}\n";
+const MANIFEST: &str = "kind: DaemonSet\n";
 const WORKERS: [&str; 3] = ["w1", "w2", "w3"];
 
 /// Returns the coordinator of a cluster whose nodes have all been upgraded, and whose add-on has been applied.
@@ -50,27 +50,27 @@ fn upgraded(upgrade_spec: &UpgradeSpec, w3_ready: &str) -> Fake {
 fn set_daemon_set(host: &Fake, updated: usize, failing: &str, started: u64) {
     let started = Time(time::OffsetDateTime::from_unix_timestamp(started as i64).unwrap()).to_string();
     let pod = |node: &str| -> Value {
-        let owner =
-            json!({ "apiVersion": "apps/v1", "kind": "DaemonSet", "name": "net", "controller": true });
+        let owner = json!({ "apiVersion": "apps/v1", "kind": "DaemonSet", "name": "kube-flannel-ds", "controller": true });
         json!({
-            "metadata": { "name": node, "namespace": "cni", "uid": node, "ownerReferences": [owner] },
+            "metadata": { "name": node, "namespace": "kube-flannel", "uid": node, "ownerReferences": [owner] },
             "spec": { "nodeName": node },
             "status": {
                 "phase": "Running",
                 "conditions": [{ "type": "Ready", "status": if node == failing { "False" } else { "True" } }],
-                "containerStatuses": [{ "name": "net", "ready": true, "state": { "running": { "startedAt": started } } }],
+                "containerStatuses": [{ "name": "kube-flannel-ds", "ready": true, "state": { "running": { "startedAt": started } } }],
             },
         })
     };
     let status = json!({ "observedGeneration": 2, "desiredNumberScheduled": 3, "currentNumberScheduled": 3,
         "updatedNumberScheduled": updated, "numberAvailable": 3 - usize::from(!failing.is_empty()) });
-    let metadata = json!({ "name": "net", "namespace": "cni", "uid": "1", "generation": 2 });
+    let metadata =
+        json!({ "name": "kube-flannel-ds", "namespace": "kube-flannel", "uid": "1", "generation": 2 });
     host.cluster.borrow_mut().answers.extend([
         (
-            "/apis/apps/v1/namespaces/cni/daemonsets/net".into(),
+            "/apis/apps/v1/namespaces/kube-flannel/daemonsets/kube-flannel-ds".into(),
             json!({ "metadata": metadata, "status": status }),
         ),
-        ("/api/v1/namespaces/cni/pods".into(), json!({ "items": WORKERS.map(pod) })),
+        ("/api/v1/namespaces/kube-flannel/pods".into(), json!({ "items": WORKERS.map(pod) })),
     ]);
 }
 
@@ -114,8 +114,9 @@ fn failing_addon_stops_an_upgrade_after_the_health_timeout_but_not_a_rollback() 
         upgrade_spec.plan.is_rollback = is_rollback;
         let host = upgraded(&upgrade_spec, "True");
         let (seconds, end) = run(&host, |_| set_daemon_set(&host, 1, "w2", 0));
-        let cause =
-            format!("{phase} an add-on has not rolled out: DaemonSet cni/net: its pod on w2 is not ready");
+        let cause = format!(
+            "{phase} an add-on has not rolled out: DaemonSet kube-flannel/kube-flannel-ds: its pod on w2 is not ready"
+        );
         assert!((600..620).contains(&seconds) && end.starts_with(&cause), "{seconds} s: {end}");
     }
 }
@@ -124,9 +125,9 @@ fn failing_addon_stops_an_upgrade_after_the_health_timeout_but_not_a_rollback() 
 #[test]
 fn node_that_is_off_and_pod_that_failed_before_do_not_delay_the_end() {
     let mut resumed = upgrade_spec();
-    resumed.plan.unhealthy.insert("cni/net".into(), ["w3".to_owned()].into());
+    resumed.plan.unhealthy.insert("kube-flannel/kube-flannel-ds".into(), ["w3".to_owned()].into());
     for host in [upgraded(&upgrade_spec(), "Unknown"), upgraded(&resumed, "True")] {
-        let remark = "\"done\" DaemonSet cni/net finishes its update when all its pods are available";
+        let remark = "\"done\" DaemonSet kube-flannel/kube-flannel-ds finishes its update when all its pods are available";
         assert_eq!(run(&host, |_| set_daemon_set(&host, 0, "w3", 0)), (0, remark.to_owned()));
     }
 }

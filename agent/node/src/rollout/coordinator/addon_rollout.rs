@@ -2,20 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use serde::Deserialize;
-
 use super::cluster_view::{ClusterView, retryable};
 use super::context::{Coordinator, Progress};
 use super::status::StatusWriter;
-use crate::system::addons;
 use crate::system::image::running;
-use host::api::kubeadm_addons::KubeadmAddon;
+use host::api::addons::{WORKLOADS, Workload, with_kubeadm_addons};
 use host::api::objects::{Controller, Pod, Truth};
-use host::api::paths::{self, KUBE_SYSTEM};
+use host::api::paths;
 use host::api::read::Reader;
 use host::api::workload_rollout::{self, Progress as Rollout};
 use host::error::StepError;
-use model::text::yaml;
 use model::upgrade::{CLUSTER_STEP, HEALTH_TIMEOUT_MINUTES, Phase};
 
 /// How long a new container must have run. A crashing container without a readiness probe is briefly ready after each start.
@@ -27,13 +23,6 @@ pub(super) enum Outcome {
     Wait,
     /// The text is the rollout's last message.
     Stop(String),
-}
-
-#[derive(Debug, PartialEq)]
-struct Workload {
-    kind: String,
-    namespace: String,
-    name: String,
 }
 
 #[derive(Default)]
@@ -79,22 +68,25 @@ impl Coordinator<'_> {
     fn sample(&self, view: &ClusterView<'_>) -> Result<Sample, StepError> {
         let (mut sample, mut pods) = (Sample::default(), BTreeMap::new());
         let stable_since = self.host.wall_clock().saturating_sub(STABLE_SECS);
-        for Workload { kind, namespace, name } in self.workloads()? {
-            let path = paths::workload(&kind, &namespace, &name);
+        let addons = with_kubeadm_addons(&self.role.kubernetes.images.addons, true, true);
+        for Workload { kind, namespace, name, .. } in
+            WORKLOADS.into_iter().filter(|it| addons.iter().any(|name| name == it.addon))
+        {
+            let path = paths::workload(kind, namespace, name);
             // The operator may have removed the add-on.
             let Some(workload) = view.client.find::<Controller>(&path).map_err(retryable)? else { continue };
-            if !pods.contains_key(&namespace) {
-                pods.insert(namespace.clone(), view.client.list::<Pod>(Some(&namespace)).map_err(retryable)?);
+            if !pods.contains_key(namespace) {
+                pods.insert(namespace, view.client.list::<Pod>(Some(namespace)).map_err(retryable)?);
             }
-            let (pods, title) = (&pods[&namespace], format!("{kind} {namespace}/{name}"));
+            let (pods, title) = (&pods[namespace], format!("{kind} {namespace}/{name}"));
             let is_new = |pod: &Pod| {
-                pod.workload() == (kind.as_str(), name.as_str())
+                pod.workload() == (kind, name)
                     && pod.is_available()
                     && !pod.predates(stable_since)
                     && !is_excused(view, pod)
             };
             sample.updated_pods += workload.status.updated_replicas;
-            match workload_rollout::progress(&kind, &workload, pods, |pod| is_excused(view, pod)) {
+            match workload_rollout::progress(kind, &workload, pods, |pod| is_excused(view, pod)) {
                 Rollout::Pending(why) => sample.pending.push(format!("{title}: {why}")),
                 _ if pods.iter().any(is_new) => {
                     sample
@@ -109,20 +101,6 @@ impl Coordinator<'_> {
         }
         Ok(sample)
     }
-
-    fn workloads(&self) -> Result<Vec<Workload>, StepError> {
-        let of_kubeadm = [("DaemonSet", KubeadmAddon::KubeProxy), ("Deployment", KubeadmAddon::Coredns)];
-        let mut workloads = Vec::from(of_kubeadm.map(|(kind, addon)| Workload {
-            kind: kind.into(),
-            namespace: KUBE_SYSTEM.into(),
-            name: addon.name().into(),
-        }));
-        for name in &self.role.kubernetes.images.addons {
-            let template = addons::template(self.host, name)?;
-            workloads.extend(workloads_in(&model::render::substitute(&template, &self.role.kubernetes)));
-        }
-        Ok(workloads)
-    }
 }
 
 /// Whether the pod has failed before the upgrade, or is on a node that is off or was left out.
@@ -134,39 +112,4 @@ fn is_excused(view: &ClusterView<'_>, pod: &Pod) -> bool {
     };
     node.is_some_and(is_absent)
         || pod.unhealthy_key().is_some_and(|key| plan.was_unhealthy(&key, node.unwrap_or_default()))
-}
-
-fn workloads_in(manifest: &str) -> Vec<Workload> {
-    #[derive(Deserialize)]
-    struct Object {
-        kind: String,
-        metadata: Name,
-    }
-    #[derive(Deserialize)]
-    struct Name {
-        namespace: String,
-        name: String,
-    }
-    let objects = manifest.split("\n---").filter_map(|document| yaml::read::<Object>(document).ok());
-    objects
-        .filter(|it| matches!(it.kind.as_str(), "DaemonSet" | "Deployment"))
-        .map(|Object { kind, metadata: Name { namespace, name } }| Workload { kind, namespace, name })
-        .collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_workload_of_the_shipped_addons_is_found() {
-        let directory =
-            concat!(env!("CARGO_MANIFEST_DIR"), "/../../image/mkosi.extra/usr/share/kindling/addons");
-        let paths = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-        for path in paths.filter(|path| path.extension().is_some_and(|it| it == "yaml")) {
-            let manifest = std::fs::read_to_string(&path).unwrap().replace('@', "");
-            let declared = manifest.lines().filter(|it| ["kind: DaemonSet", "kind: Deployment"].contains(it));
-            assert_eq!(workloads_in(&manifest).len(), declared.count(), "{}", path.display());
-        }
-    }
 }
