@@ -153,7 +153,10 @@ impl Rollout<'_> {
             };
             let error = verdict.error();
             *result = (is_last || error.is_some()).then_some(verdict);
-            error.map_or(Ok(()), |(cause, remedy)| Err(NodeError::failed(node, cause, remedy)))
+            error.map_or(Ok(()), |(cause, remedy)| {
+                let cause = cause.strip_prefix(&format!("{}: ", node.name)).unwrap_or(&cause);
+                Err(NodeError::failed(node, cause, remedy))
+            })
         });
         let (.., verdict) = state.into_inner();
         print_results_with(&results, verdict.as_ref(), self.json, String::new)
