@@ -123,6 +123,11 @@ impl Fake {
                 self.write_component(&format!("kube-{name}"));
                 Ok(String::new())
             }
+            ["init", "phase", "addon", "coredns", ..] => {
+                self.cluster.borrow_mut().dns = None;
+                self.make_dns();
+                Ok(String::new())
+            }
             ["init", "phase", "kubelet-start"] => {
                 self.write_kubelet_settings();
                 self.start_kubelet();

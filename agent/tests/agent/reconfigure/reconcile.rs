@@ -10,7 +10,8 @@ use host::api::admin_client::AdminClient;
 use host::api::objects::Patch;
 use host::api::read::Reader;
 use host::api::write::Writer;
-use host::api::{operators, revocations, setup_record};
+use host::api::{lease, operators, revocations, setup_record};
+use host::fake::FakeDns;
 use model::config::change::{CONTROL_PLANE_LABEL, Class, NodeEdit};
 use model::ledger::generation::Generation;
 use model::ledger::history::{Entry, Kind, Origin, Outcome};
@@ -107,6 +108,14 @@ fn objects_follow_the_ledger_after_any_sequence_of_changes_and_restores() {
                 active.filter_map(|(id, it)| Some((id.clone(), role(it)?))).collect(),
                 "{context}"
             );
+            let users = |is_status: bool| {
+                let all: Vec<serde_json::Value> =
+                    client.items("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings").unwrap();
+                let selected =
+                    all.iter().filter(|it| (it["roleRef"]["name"] == "kindling:status") == is_status);
+                BTreeSet::from_iter(selected.map(|it| it["subjects"].to_string()))
+            };
+            assert_eq!(users(true), users(false), "{context}: exactly the bound operators may run `status`");
             assert_eq!(revocations::read(client, &spec.ca).unwrap(), ledger.revoked, "{context}");
             assert_eq!(
                 (node.label("step"), node.label(CONTROL_PLANE_LABEL)),
@@ -126,6 +135,24 @@ fn objects_follow_the_ledger_after_any_sequence_of_changes_and_restores() {
             snapshots.push(host.cluster.borrow().clone());
         }
     }
+}
+
+#[test]
+fn deleted_addon_is_a_difference_that_only_an_apply_reinstalls() {
+    let Some(node) = Running::new("cp1", "") else { return };
+    let (host, spec) = (&node.host, &node.spec());
+    let client = &AdminClient::own_first(host, spec, spec.control_plane().unwrap()).unwrap();
+    let deleted_after = |cause| {
+        reconcile(client, spec, cause, &mut |_| Ok(())).unwrap();
+        let found = node.compare_in("", Scope { cluster_objects: true, ..Scope::default() }).unwrap();
+        found.cluster.iter().find(|it| it.key == "deleted add-ons").map(ToString::to_string)
+    };
+    host.cluster.borrow_mut().derived = Some(BTreeMap::new());
+    assert_eq!(deleted_after(Cause::Check), None);
+    host.cluster.borrow_mut().dns = Some(FakeDns { has_deployment: false, ..FakeDns::on("cp1") });
+    assert_eq!(deleted_after(Cause::Restore).unwrap(), "deleted add-ons: differs in coredns");
+    let lock = lease::acquire(client, lease::MANIFESTS, "cp1", 300, &mut |_| {}).unwrap();
+    assert_eq!(deleted_after(Cause::Apply(&crate::upgrade::upgrade_spec().plan, &lock)), None);
 }
 
 #[test]
