@@ -595,3 +595,13 @@ fn port_conflicts_are_found_on_workers_in_pods_and_in_templates() {
         assert_eq!(reasons(&case), expected, "{port}");
     }
 }
+
+#[test]
+fn pod_on_the_vxlan_port_explains_an_unreachable_pod_network() {
+    let mut case = answers();
+    case.reached[1].error = Some("no response within 5 s".into());
+    assert_eq!(evaluate(&case).findings[0].reason, health::Reason::PodNetworkUnreachable);
+    case.pods.push(pod_with_port("w1", json!({ "hostPort": 8472, "protocol": "UDP" })));
+    let reasons = Vec::from_iter(evaluate(&case).findings.iter().map(|it| it.reason));
+    assert_eq!(reasons, [health::Reason::PortClaimed]);
+}

@@ -27,6 +27,8 @@ impl<'a> Evaluator<'a> {
             let takes_node_api = port == self.cluster.map_or(NODE_API, |it| it.node_api_port());
             self.findings.retain(|it| match (it.reason, it.node.as_deref()) {
                 (Reason::EndpointUnreachable, _) => !takes_endpoint,
+                // VXLAN's port is the only reserved UDP port.
+                (Reason::PodNetworkUnreachable, _) => protocol != "UDP",
                 (Reason::NodeUnreachable, Some(node)) => !(takes_node_api && nodes.contains(node)),
                 (Reason::NotObserved, Some(node)) => {
                     !(takes_node_api && nodes.contains(node) && it.subject == node)
