@@ -8,8 +8,6 @@ use host::api::objects::{Controller, Pod};
 use host::api::paths::KUBE_SYSTEM;
 use host::api::setup_record::ADOPTED;
 
-pub use host::api::addons::NAMESPACES;
-
 /// The value of the PriorityClass `system-node-critical`.
 const NODE_CRITICAL_PRIORITY: i32 = 2_000_001_000;
 

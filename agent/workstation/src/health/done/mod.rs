@@ -11,6 +11,8 @@ mod evidence;
 mod expectation;
 mod runs;
 mod sample;
+#[cfg(test)]
+mod tests;
 mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,7 +30,7 @@ pub use verdict::{Unmet, Verdict};
 
 /// The time that a cluster gets to converge after an operation's last step.
 pub const TIMEOUT: Duration = Duration::from_secs(300);
-/// A pause is as long as the observation before it, within these limits. That halves the load on a large or slow cluster.
+/// A pause is half as long as the observation before it, within these limits. That spares a large or slow cluster.
 const MIN_PAUSE: Duration = Duration::from_millis(500);
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 /// How long a problem that does not clear by itself must persist before the wait is given up.
@@ -169,7 +171,7 @@ impl<'a> Ending<'a> {
                 return verdict;
             }
             blocking = is_large.then(|| verdict.blocking_nodes());
-            source.sleep((now - start).clamp(MIN_PAUSE, MAX_PAUSE).min(left));
+            source.sleep(((now - start) / 2).clamp(MIN_PAUSE, MAX_PAUSE).min(left));
         }
     }
 }

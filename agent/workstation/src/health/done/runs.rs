@@ -86,7 +86,14 @@ pub fn list(observation: &Observation, owned: &[(&str, &Controller)]) -> Vec<Run
     for (node, report) in observation.responses() {
         match &report.facts {
             Some(facts) => {
-                runs.extend(facts.units.iter().filter(|it| it.enabled).map(|it| of_unit(node, it)));
+                // The node decides whether an inactive unit is a fault.
+                runs.extend(
+                    facts
+                        .units
+                        .iter()
+                        .filter(|it| it.enabled && it.state != "inactive")
+                        .map(|it| of_unit(node, it)),
+                );
                 runs.extend(facts.static_pods.iter().map(|it| of_static_pod(node, it)));
             }
             None => runs.push(of_node(node, report)),
@@ -152,7 +159,7 @@ fn of_static_pod(node: &str, pod: &StaticPod) -> Run {
 }
 
 fn of_node(node: &str, report: &NodeStatus) -> Run {
-    Run::new(node, Kind::Node, "", &report.boot_id)
+    Run::new(node, Kind::Node, "", &format!("{} {:?}", report.boot_id, report.agent))
 }
 
 /// `clock` is the node's time, by which its kubelet has recorded the start.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::course;
 use super::runs::{self, Run};
 use crate::client::migration::Stage;
-use crate::health::addons::NAMESPACES;
+use crate::health::addons;
 use crate::health::{Finding, Observation, Reason, evaluate};
 use crate::project::cluster_file::Cluster;
 use host::api::objects::{Controller, Node, Pod};
@@ -74,12 +74,10 @@ impl<'c> Sample<'c> {
     }
 
     /// The DaemonSets and Deployments that Kindling or kubeadm has installed, each with its kind.
-    pub fn workloads(&self) -> Vec<(&'static str, &Controller)> {
+    pub fn workloads(&self) -> Vec<(&str, &Controller)> {
         let Some(api) = self.observation.api() else { return Vec::new() };
-        let daemon_sets = api.daemon_sets.iter().map(|it| ("DaemonSet", it));
-        let all = daemon_sets.chain(api.deployments.iter().map(|it| ("Deployment", it)));
-        all.filter(|(_, it)| NAMESPACES.contains(&it.metadata.namespace.as_deref().unwrap_or_default()))
-            .collect()
+        let declared = addons::declared(self.cluster, api);
+        declared.into_iter().filter_map(|it| Some((it.workload.kind, it.object?))).collect()
     }
 
     pub fn updated_pods(&self) -> Option<usize> {
@@ -93,11 +91,11 @@ impl<'c> Sample<'c> {
     }
 
     /// Whether another sample may show a different state of an unchanged cluster: an agent without facts reports a crash
-    /// loop only between two runs, and a request to a working API can fail.
+    /// loop only between two runs, and a single request can fail.
     pub fn is_inconclusive(&self) -> bool {
-        let reports = || self.observation.responses().map(|(_, it)| it);
-        let has_api_failed = matches!(self.observation.api, Some(Err(_)));
-        reports().any(|it| it.facts.is_none()) || (has_api_failed && reports().all(|it| it.faults.is_empty()))
+        let mut reports = self.observation.reports.values();
+        matches!(self.observation.api, Some(Err(_)))
+            || reports.any(|it| !it.as_ref().is_ok_and(|it| it.facts.is_some()))
     }
 }
 
