@@ -95,7 +95,7 @@ impl Scenario {
         // An operation that starts without a working cluster cannot tell the other faults from its own effects.
         let kinds = match operation {
             Watch | Up => 3.0,
-            Restore | Unfence => 5.0,
+            ResumedRollout | Restore | Unfence => 5.0,
             _ => 6.0,
         };
         let (world, since) = (&mut self.world, CHANGE - self.random.between(6.0, 90.0));
@@ -256,7 +256,7 @@ impl Scenario {
         let (mut time, mut replaced) = (observed, Vec::new());
         for node in ["cp1", "w1", "w2", "w3"].into_iter().filter(|_| are_all_on && observed < NEVER) {
             time = self.world.process(node, FLANNEL).works_from().max(time) + self.random.between(0.1, 8.0);
-            replaced.push(time);
+            replaced.push(time + self.world.process(node, FLANNEL).lag);
             self.restart(node, FLANNEL, time, time);
             time = self.world.process(node, FLANNEL).works_from();
         }

@@ -14,7 +14,7 @@ use crate::health::done::Source;
 use crate::health::{Api, ApiFailure, Observation};
 use crate::project::cluster_file::{self, Cluster};
 use host::api::events::{Event, Involved};
-use host::api::objects::{Controller, Lease, Node, Pod, Time};
+use host::api::objects::{Controller, Lease, Node, Pod, Time, Truth};
 use model::health::{Facts, StaticPod, Unit};
 use model::node_api::views::{Fault, FaultKind, NodeStatus};
 use model::paths::unit;
@@ -238,7 +238,13 @@ impl Simulation {
                     "conditions": [{ "type": "Ready", "status": if is_ready { "True" } else { "False" } }] },
             }))
         };
-        self.pods.borrow_mut().entry((index, number, is_running, is_ready)).or_insert_with(parse).clone()
+        let mut pod =
+            self.pods.borrow_mut().entry((index, number, is_running, is_ready)).or_insert_with(parse).clone();
+        // The node lifecycle controller marks the pods of a lost node.
+        if time - shown > 2.0 * NODE_GRACE_SECS {
+            pod.status.conditions[0].status = Truth::False;
+        }
+        pod
     }
 
     fn workload(&self, name: &str, pods: &[Pod], time: f64) -> Controller {

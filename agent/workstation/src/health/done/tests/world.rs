@@ -123,7 +123,7 @@ pub enum Access {
 #[derive(Debug)]
 pub struct Rollout {
     pub observed: f64,
-    /// When each pod is replaced.
+    /// When the API shows that each pod has been replaced.
     pub replaced: Vec<f64>,
 }
 
