@@ -64,7 +64,7 @@ impl Fake {
             ),
             (Method::Patch, COREFILE, _) => {
                 let body = request.body.cloned().unwrap_or_default();
-                if body["metadata"]["resourceVersion"] != dns.version.to_string().as_str() {
+                if body["metadata"]["resourceVersion"].as_str().is_some_and(|it| it != dns.version.to_string()) {
                     return Some(Err(409));
                 }
                 dns.corefile = body["data"]["Corefile"].as_str().unwrap_or_default().to_owned();
