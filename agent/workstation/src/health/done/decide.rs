@@ -221,17 +221,17 @@ impl Judge<'_> {
         let (now, status) = (self.now, format!("run `kindling node status {name}`"));
         let boot_ids = self.before.boot_ids.get(name).zip(now.boot_id(name));
         let is_same_boot = boot_ids.is_some_and(|(before, now)| before == now);
+        let needs_agent =
+            goal.is_ready && (goal.runs_agent || !is_same_boot || !self.before.failed_agents.contains(name));
         match now.observation.reports.get(name) {
             Some(Err(_)) if now.not_migrated.contains(name) => return,
             Some(Err(error)) if !self.has_only_api() => {
                 self.verdict.is_denied |= error.reason == Cause::Denied;
                 return self.lacks(name, &error.cause, &error.remedy);
             }
-            Some(result @ Ok(report)) if goal.is_ready && report.agent != Some(State::Done) => {
-                if goal.runs_agent || !is_same_boot || !self.before.failed_agents.contains(name) {
-                    let remedy = report.faults.first().map_or(&status, |it| &it.remedy);
-                    return self.lacks(name, reports::summary(result), remedy);
-                }
+            Some(result @ Ok(report)) if needs_agent && report.agent != Some(State::Done) => {
+                let remedy = report.faults.first().map_or(&status, |it| &it.remedy);
+                return self.lacks(name, reports::summary(result), remedy);
             }
             _ => {}
         }
