@@ -56,6 +56,7 @@ class Cluster:
         # `kindling up` derives the names of namespaces and control groups in the same way.
         self.id = hashlib.sha256(bytes(self.state)).hexdigest()[:6]
         self._network = NETWORKS / f"workstation-{self.id}"
+        self.gateway_network = NETWORKS / f"kindling-{self.id}"
         self.directory = self.work / "cluster"
         self.kindling = Kindling(self._network, self.directory)
         self.kubectl = Kubectl(self._network, image.kubectl, self.directory / "seeds/admin.conf")
@@ -77,7 +78,7 @@ class Cluster:
     @property
     def gateway(self):
         """The prefix of a command that runs on the gateway of nspawn containers, such as a site's DNS server."""
-        return ["nsenter", f"--net={NETWORKS}/kindling-{self.id}"]
+        return ["nsenter", f"--net={self.gateway_network}"]
 
     def exists(self):
         return self._network.exists() and self.state.exists()

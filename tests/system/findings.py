@@ -2,6 +2,7 @@
 
 import re
 import shlex
+from dataclasses import replace
 
 from commands import eventually
 
@@ -31,7 +32,8 @@ def follow(cluster, finding, start):
     assert commands, f"the remedy has no command {start!r}: {finding['remedy']}"
     program, *arguments = shlex.split(commands[0])
     if program == "kubectl":
-        return cluster.kubectl(*arguments)
+        # Only the gateway has a route to a node's own address.
+        return (replace(cluster.kubectl, network=cluster.gateway_network) if "--server" in arguments else cluster.kubectl)(*arguments)
     return cluster.kindling(*arguments, *(["--yes"] if arguments[0] in CONFIRMED else []))
 
 

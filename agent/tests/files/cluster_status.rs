@@ -570,6 +570,7 @@ fn pod_that_takes_the_endpoint_down_is_the_only_finding() {
             .contains("`kubectl --server https://10.0.0.11:6443 -n shop delete daemonset web`")
     );
     assert_eq!(Vec::from_iter(before.iter().map(|it| it.key())), [status.findings[0].key()]);
+    assert_eq!(before[0].remedy, status.findings[0].remedy);
 }
 
 #[test]

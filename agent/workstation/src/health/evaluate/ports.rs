@@ -38,8 +38,17 @@ impl<'a> Evaluator<'a> {
             let names = Vec::from_iter(nodes.iter().map(|it| (*it).to_owned()));
             let effect = if takes_endpoint { "; the endpoint is not responding" } else { "" };
             let what = format!("{conflict} on {}{effect}", short_list(&names));
-            let server =
-                self.api.endpoint_error.as_ref().map(|_| format!(" --server https://{}", self.api.server));
+            let server = match self.api.endpoint_error {
+                Some(_) => Some(self.api.server.clone()),
+                // The pod has not started yet, and will take the endpoint down before the operator can delete it.
+                None if serves_endpoint && port != API_SERVER => {
+                    let mut planes =
+                        self.api.nodes.iter().filter(|it| it.is_control_plane() && it.is_ready());
+                    planes.find_map(Node::address).map(|address| format!("{address}:{API_SERVER}"))
+                }
+                None => None,
+            };
+            let server = server.map(|address| format!(" --server https://{address}"));
             let mut remedy = format!(
                 "give the workload another port, or keep it off these nodes. To stop it now, run `kubectl{} -n {namespace} delete {} {name}`. If it is in [[manifests]], also change it there, and apply the cluster file",
                 server.unwrap_or_default(),
