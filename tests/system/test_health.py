@@ -126,7 +126,7 @@ def test_stopped_boot_phase(cluster):
     node = cluster.control_planes[0]
     faults.stop_boot_at_the_fence(node)
     finding = reported(cluster.kindling, ("node-fault", node.name))
-    assert "check-fence" in finding["what"]
+    assert "this node is fenced" in finding["what"]
     assert metric(node, "kindling_agent_state", state="failed") == 1
     follow(cluster, finding, "kindling restore --undo")
     cluster.kindling("status")
