@@ -100,7 +100,7 @@ impl Scenario {
         };
         let (world, since) = (&mut self.world, CHANGE - self.random.between(6.0, 90.0));
         match self.random.between(0.0, kinds) as u8 {
-            0 => world.machine_mut("w2").faults.push((0.0..NEVER, FaultKind::DiskFull, "/var/mnt/data")),
+            0 => world.machine_mut("w2").faults.push((0.0..NEVER, FaultKind::DiskFull, "/srv/data")),
             1 => world.machine_mut("w2").is_cordoned = true,
             2 => world.is_ca_expiring = true,
             3 => world.power_off("w3", since..NEVER),
@@ -308,7 +308,7 @@ impl Scenario {
                 self.world.machine_mut(&node).faults.push((
                     booted..NEVER,
                     FaultKind::DiskUnavailable,
-                    "/var/mnt/data",
+                    "/srv/data",
                 ));
                 self.holds_from = NEVER;
             }
