@@ -193,7 +193,8 @@ impl Rules<'_> {
         let logs = format!("run `kindling node logs NODE --unit {name}`");
         let restore = "run `kindling node restart kindling NODE`, which restores the node's configuration";
         // The kubelet exits until kubeadm has written its configuration.
-        if unit.is_looping() && (name != unit::KUBELET || self.facts.joined) {
+        let may_exit = name == unit::KUBELET && !self.facts.joined;
+        if unit.is_looping() && !may_exit {
             let log = (self.read_log)(Log::ExitedUnit(name));
             let remedy = match last_line(&log) {
                 _ if self.outdated_etcd(&log) => return,
@@ -212,7 +213,7 @@ impl Rules<'_> {
             };
             let cause = format!("keeps exiting, after {restarts} restart(s){}", quoted("last message", &log));
             self.fault(FaultKind::RestartLoop, name, cause, remedy);
-        } else if self.is_down(unit) {
+        } else if self.is_down(unit) || (unit.awaits_restart() && !may_exit) {
             let log = (self.read_log)(Log::Unit(name));
             if self.outdated_etcd(&log) {
                 return;

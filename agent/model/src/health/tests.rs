@@ -94,13 +94,16 @@ fn restart_loop_is_reported_in_every_sample_and_ends_soon_after_the_last_exit() 
 }
 
 #[test]
-fn ordinary_restarts_are_no_fault() {
+fn ordinary_restart_is_a_fault_only_while_the_unit_is_down() {
     // The last case is a loop that ended long before one more exit.
     for (exits, from) in [(&[5][..], 0), (&[5, 200], 0), (&[0, 3, 6, 5000], 100)] {
         for now in from..5100 {
-            assert_eq!(kinds(&kubelet_at(now, exits)), [], "{exits:?} {now}");
+            let facts = kubelet_at(now, exits);
+            let expected = Vec::from_iter(facts.units[0].awaits_restart().then_some(FaultKind::Service));
+            assert_eq!(kinds(&facts), expected, "{exits:?} {now}");
         }
     }
+    assert_eq!(kinds(&kubelet_at(5, &[5])), [FaultKind::Service]);
     assert_eq!(kinds(&Facts { joined: false, ..kubelet_at(9, &[0, 3, 6, 9]) }), []);
 }
 
@@ -214,7 +217,7 @@ fn only_a_fault_that_was_not_there_before_is_new() {
     stopped.units[0].state = "failed".into();
     let (earlier, looping) = (faults_with(&stopped, ""), kubelet_at(9, &[0, 3, 6, 9]));
     assert_eq!(looping.new_faults(&[]), ["kubelet.service (restart-loop)"]);
-    assert_eq!(kubelet_at(0, &[0]).new_faults(&[]), ["kubelet.service (just started)"]);
+    assert_eq!(kubelet_at(2, &[0]).new_faults(&[]), ["kubelet.service (just started)"]);
     assert_eq!(with_disk(DATA, [GIB, 0, 0, 0]).new_faults(&earlier), ["/data (disk-full)"]);
     assert!(looping.new_faults(&earlier).is_empty() && worker().new_faults(&earlier).is_empty());
 }
