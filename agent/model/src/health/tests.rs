@@ -217,7 +217,10 @@ fn only_a_fault_that_was_not_there_before_is_new() {
     stopped.units[0].state = "failed".into();
     let (earlier, looping) = (faults_with(&stopped, ""), kubelet_at(9, &[0, 3, 6, 9]));
     assert_eq!(looping.new_faults(&[]), ["kubelet.service (restart-loop)"]);
-    assert_eq!(kubelet_at(2, &[0]).new_faults(&[]), ["kubelet.service (just started)"]);
+    assert_eq!(kubelet_at(0, &[0]).new_faults(&[]), ["kubelet.service (service)"]);
+    let mut restarted = kubelet_at(3, &[0]);
+    restarted.units[0].age_secs = 1;
+    assert_eq!(restarted.new_faults(&[]), ["kubelet.service (just started)"]);
     assert_eq!(with_disk(DATA, [GIB, 0, 0, 0]).new_faults(&earlier), ["/data (disk-full)"]);
     assert!(looping.new_faults(&earlier).is_empty() && worker().new_faults(&earlier).is_empty());
 }
