@@ -105,7 +105,7 @@ pub(super) fn time_servers(host: &dyn Host, declared: Vec<String>) -> Result<Vec
     Ok(declared.into_iter().map(server).collect())
 }
 
-/// Checks the servers that have never responded, so that a later outage is a fault even if nobody has requested this
+/// Checks the servers that have never responded, so that a later outage is a fault even if no client has requested this
 /// node's status before.
 pub fn discover(host: &dyn Host, spec: &NodeSpec) {
     let unmarked = |protocol, servers: Vec<String>| {
