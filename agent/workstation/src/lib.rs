@@ -20,6 +20,7 @@ pub mod client;
 pub mod commands;
 pub mod console;
 pub mod health;
+pub mod hypervisor;
 pub mod image;
 pub mod lifecycle;
 pub mod local;

@@ -11,7 +11,7 @@ use super::{Output, RenderError};
 use crate::project::cluster_file::Cluster;
 use crate::project::secrets::Secrets;
 pub use inventory::inventory;
-pub use vm::Target;
+pub use vm::{Nic, Target, Vm as VmSpec, VmDisk};
 
 /// Renders the hypervisor's files, and passes each to `consume`. With `only`, the settings and the script still cover all
 /// nodes, unless the cluster is adopted.
