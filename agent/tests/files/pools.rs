@@ -63,6 +63,28 @@ fn worker_of_a_pool_equals_a_node_with_the_same_keys() {
 }
 
 #[test]
+fn failure_domain_changes_no_seed() {
+    let keys = "libvirt.hosts.kvm1 = 'qemu+ssh://root@kvm1/system'
+        pools.big = { datastore = 'ssd2', resource_pool = 'rack2', host = 'kvm1' }";
+    let [plain, placed] = ["", keys].map(|edit| parse(edit).unwrap());
+    let seed = |it: &Cluster| seeds::seed_of(it, &dummies(), it.node("big-2").unwrap()).unwrap().role;
+    assert_eq!(seed(&plain).expose(), seed(&placed).expose());
+    assert_eq!(placed.node("big-2").unwrap().place.datastore.as_deref(), Some("ssd2"));
+}
+
+#[test]
+fn libvirt_host_must_be_listed_with_a_uri_without_a_password() {
+    for (edit, cause) in [
+        ("pools.big.host = 'kvm1'", "has no host kvm1"),
+        ("libvirt.hosts.kvm1 = 'kvm1.example.org'", "not a URI"),
+        ("libvirt.hosts.kvm1 = 'qemu+ssh://root:word@kvm1/system'", "contains a password"),
+    ] {
+        let error = parse(edit).err().unwrap();
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
 fn count_and_omissions_change_no_other_node() {
     let all = inventory(&parse("pools.big.count = 10").unwrap());
     for (edit, names) in [

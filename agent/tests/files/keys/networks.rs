@@ -18,10 +18,11 @@ pub const SAMPLES: [(&str, &str, &str, &str, Class); 8] = [
 ];
 
 pub fn keys() -> impl Iterator<Item = String> {
-    // networks.rs, node_api/dhcp.rs, pools.rs and adopt.rs have separate tests for these.
+    // networks.rs, node_api/dhcp.rs, pools.rs, adopt.rs and tests/hypervisor have separate tests for these.
     let others = "network.dhcp_range network.subnets[].link network.subnets[].vlan adopted \
         network.routes network.subnets[].routes nodes.*.cards[].link nodes.*.cards[].mtu nodes.*.cards[].vlan nodes.*.cards[].routes \
-        nodes.*.cpus nodes.*.memory_mb nodes.*.disk_gb nodes.*.disks[].size_gb";
+        nodes.*.cpus nodes.*.memory_mb nodes.*.disk_gb nodes.*.disks[].size_gb \
+        nodes.*.datastore nodes.*.resource_pool nodes.*.host libvirt.hosts";
     let pools =
         workstation::reference::keys().into_iter().filter(|it| !it.table && it.key.starts_with("pools."));
     let listed = SAMPLES.iter().map(|sample| sample.0).chain([others]).flat_map(str::split_whitespace);

@@ -389,6 +389,7 @@ fn of_hypervisors() -> Vec<Row> {
         libvirt("libvirt.disk_gb", "disk_gb = 77", settings, "base-w1 77"),
         libvirt("libvirt.folder", "folder = \"/srv/marked\"", settings, "/srv/marked"),
         libvirt("libvirt.network", "network = \"marked\"", domain, "network='marked'"),
+        libvirt("libvirt.emulate", "emulate = true", domain, "<domain type='qemu'>"),
         libvirt("libvirt.bridge", "bridge = \"marked\"", domain, "bridge='marked'"),
         row(
             "proxmox.storage",

@@ -74,6 +74,7 @@ mod tests {
             address6: None,
             pool: None,
             size: Default::default(),
+            place: Default::default(),
             disks: Vec::new(),
             host: Default::default(),
             name: "cp1".parse().unwrap(),

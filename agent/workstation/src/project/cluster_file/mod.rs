@@ -20,6 +20,7 @@ mod metallb;
 mod network;
 pub mod network_policies;
 mod node;
+pub mod place;
 pub mod placement;
 mod pool;
 mod routes;

@@ -9,6 +9,7 @@ use super::cards::{Card, CardDraft};
 use super::content::Reading;
 use super::disks::DataDisk;
 use super::host_keys::HostKeys;
+use super::place::Place;
 use super::placement::OwnSize;
 use model::role::shared::NodeSettings;
 use model::role::shared::kubelet::with_types;
@@ -57,6 +58,9 @@ pub struct NodeDraft {
     #[schemars(flatten)]
     pub size: OwnSize,
 
+    #[schemars(flatten)]
+    pub place: Place,
+
     /// Additional network interfaces (NICs), for example for a storage network. The default route stays on the primary
     /// interface.
     #[schemars(default, example = json!([{ "link": "storage", "address": "10.1.0.11/24" }]), extend(
@@ -83,6 +87,7 @@ pub struct Node {
     pub pool: Option<String>,
     pub role: RoleName,
     pub size: OwnSize,
+    pub place: Place,
     pub address: NodeAddress,
     pub address6: Option<HostAddress6>,
     /// As in the file, or derived from the cluster's and the node's name.
@@ -147,7 +152,7 @@ impl NodeDraft {
             "specify the MAC address of the VM's network interface, such as 52:54:00:12:34:56",
         );
         let cards = s.sections("cards").into_iter().map(CardDraft::read).collect();
-        let size = OwnSize::read(&mut s);
+        let (size, place) = (OwnSize::read(&mut s), Place::read(&mut s));
         let settings = NodeSettings::read(&mut s, name.as_ref(), role, version);
         let (disks, host) = (DataDisk::read_all(&mut s), HostKeys::read(&mut s, reading));
         // Release 0.1.0 had this key. It is read only if present, so errors never suggest it.
@@ -163,6 +168,7 @@ impl NodeDraft {
             name: name?,
             pool: None,
             size,
+            place,
             role,
             address,
             dhcp,
@@ -221,6 +227,7 @@ impl NodeDraft {
                 .map_or(NodeAddress::Dhcp(self.subnet.unwrap_or(main.into())), NodeAddress::Static),
             address6: self.address6,
             size: self.size,
+            place: self.place,
             cards: self.cards.into_iter().map(card).collect::<Option<_>>()?,
             disks: self.disks,
             host: self.host,

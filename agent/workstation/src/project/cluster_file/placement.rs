@@ -1,8 +1,12 @@
 //! `[vsphere]`, `[libvirt]` and `[proxmox]`: the placement and size of a cluster's VMs. All tables and keys are optional.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::Serialize;
+use serde_json::json;
 
+use super::place::read_hosts;
 use model::text::input::Section;
 
 /// The size of each VM.
@@ -91,6 +95,13 @@ pub struct Libvirt {
         "default" = Libvirt::default().folder
     ))]
     pub folder: String,
+    /// The connection URI of each libvirt host, by a name that a node's or pool's `host` refers to. Kindling looks for
+    /// the cluster's VMs on all of them, so keep a host here until it has none.
+    #[schemars(default, example = json!({ "kvm1": "qemu+ssh://root@kvm1.example.org/system" }))]
+    pub hosts: BTreeMap<String, String>,
+    /// Whether QEMU emulates the CPU instead of using KVM. Emulated nodes are too slow for anything but tests.
+    #[schemars(default, example = true)]
+    pub emulate: bool,
     #[schemars(flatten)]
     pub size: Size,
 }
@@ -123,6 +134,8 @@ impl Default for Libvirt {
         Self {
             link: Link::Network(DEFAULT_NETWORK.into()),
             folder: "/var/lib/libvirt/images".into(),
+            hosts: BTreeMap::new(),
+            emulate: false,
             size: Size::default(),
         }
     }
@@ -241,9 +254,13 @@ pub fn read_libvirt(mut s: Section<'_, '_>) -> Libvirt {
             "specify a host directory, such as /var/lib/libvirt/images",
         );
     }
+    let hosts = s.section("hosts").map(read_hosts).unwrap_or_default();
+    let emulate = s.optional("emulate", "specify true or false").unwrap_or_default();
     let size = read_size(&mut s);
     s.finish();
     Libvirt {
+        hosts,
+        emulate,
         link: bridge.map(Link::Bridge).or(network.map(Link::Network)).unwrap_or(default.link),
         folder: folder.map_or(default.folder, |folder| folder.trim_end_matches('/').to_owned()),
         size,

@@ -15,6 +15,7 @@ use super::content::Reading;
 use super::disks::DataDisk;
 use super::host_keys::HostKeys;
 use super::node::{NodeDraft, with_kubelet_types};
+use super::place::Place;
 use super::placement::OwnSize;
 use model::role::shared::NodeSettings;
 use model::role::types::{ClusterName, KubernetesVersion, RoleName, Subnet};
@@ -54,6 +55,9 @@ pub struct Pool {
 
     #[schemars(flatten)]
     size: OwnSize,
+
+    #[schemars(flatten)]
+    place: Place,
 
     /// Additional network interfaces of each worker.
     #[schemars(default, example = json!([{ "link": "storage", "addresses": "10.1.0.50-10.1.0.69/24" }]))]
@@ -171,6 +175,7 @@ impl Pool {
             subnet: s.optional("subnet", "specify the `cidr` of a table in [[network.subnets]]"),
             omit: s.optional("omit", "specify a list of numbers, such as [2]").unwrap_or_default(),
             size: OwnSize::read(&mut s),
+            place: Place::read(&mut s),
             cards: s.sections("cards").into_iter().map(card).collect(),
             disks: DataDisk::read_all(&mut s),
             host: HostKeys::read(&mut s, reading),
@@ -203,6 +208,7 @@ impl Pool {
             address6: self.addresses6.and_then(|range| range.of(number)),
             mac: None,
             size: self.size,
+            place: self.place.clone(),
             cards: self.cards.iter().map(card).collect(),
             disks: self.disks.clone(),
             host: self.host.clone(),

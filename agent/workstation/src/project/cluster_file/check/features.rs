@@ -32,6 +32,7 @@ pub fn features(draft: &Draft, findings: &Findings) {
     }
     check_docker_version(draft, findings);
     check_serial_numbers(draft, findings);
+    check_libvirt_hosts(draft, findings);
     check_extra_hosts(draft, findings);
     if let Some(region) = draft.snapshots.s3.as_ref().and_then(|s3| s3.other_region()) {
         findings.error(
@@ -80,6 +81,21 @@ fn check_docker_version(draft: &Draft, findings: &Findings) {
             format!("Docker works only up to Kubernetes v1.{NEWEST_MINOR_WITH_DOCKER}: cri-dockerd does not support the kubelet of {version}"),
             "set runtime = \"containerd\". In a running cluster, do that before the upgrade, and replace one node at a time with `kindling node remove NODE` and `kindling render --node NODE`",
         );
+    }
+}
+
+fn check_libvirt_hosts(draft: &Draft, findings: &Findings) {
+    for node in draft.nodes.iter().flatten() {
+        let is_listed = |host: &&String| draft.libvirt.iter().any(|it| it.hosts.contains_key(*host));
+        if let Some(host) = node.place.host.as_ref().filter(|host| !is_listed(host)) {
+            findings.error(
+                &node.key("host"),
+                format!("`hosts` of [libvirt] has no host {host}"),
+                format!(
+                    "add {host:?} = \"qemu+ssh://USER@HOST/system\" to [libvirt.hosts], or remove this key"
+                ),
+            );
+        }
     }
 }
 

@@ -7,6 +7,21 @@ use crate::project::cluster_file::{Cluster, Node};
 use crate::project::seeds::Output;
 use model::text::shell::quoted;
 
+const HOST_CPU: &str = "  <cpu mode='host-passthrough'/>\n";
+/// The CPU and the kernel parameters of `kindling up`, whose QEMU driver gives the reasons.
+const EMULATED_CPU: &str = "  <cpu mode='maximum'>
+    <feature policy='disable' name='erms'/>
+    <feature policy='disable' name='fsrm'/>
+    <feature policy='disable' name='la57'/>
+  </cpu>
+  <sysinfo type='smbios'>
+    <oemStrings>
+      <entry>io.systemd.stub.kernel-cmdline-extra=highres=off tsc=reliable</entry>
+    </oemStrings>
+  </sysinfo>
+";
+const EMULATED_SMBIOS: &str = "    <smbios mode='sysinfo'/>\n";
+
 pub fn outputs(cluster: &Cluster, only: Option<&str>) -> Vec<Output> {
     let (mut outputs, mut rows) = (vec![text("libvirt/define.sh", include_str!("define.sh"))], Vec::new());
     for node in cluster.nodes.iter().filter(|node| is_listed(cluster, node, only)) {
@@ -14,7 +29,10 @@ pub fn outputs(cluster: &Cluster, only: Option<&str>) -> Vec<Output> {
         let disks = String::from_iter(vm.disks.iter().map(|it| format!(" {}:{}", it.serial, it.size_gb)));
         rows.push(format!("{} {} {}{disks}", node.name, vm.name, vm.size.disk_gb));
         if only.is_none_or(|name| node.name.as_str() == name) {
-            outputs.push(text(format!("libvirt/{}.xml", node.name), domain(cluster, node, &vm)));
+            outputs.push(text(
+                format!("libvirt/{}.xml", node.name),
+                domain(cluster, node, &vm, &unmarked(cluster, &vm)),
+            ));
         }
     }
     let settings = format!(
@@ -41,12 +59,34 @@ fn interface(kind: &str, nic: &Nic) -> String {
     )
 }
 
-/// `stem` is the path of the VM's disks without their suffixes. No node name has an underscore.
-fn data_disk(stem: &str, letter: char, VmDisk { serial, .. }: &VmDisk) -> String {
+/// The parts of a domain that the cluster file does not determine.
+pub struct Storage {
+    /// XML elements that identify the domain.
+    pub identity: String,
+    pub system_disk: String,
+    pub seed: String,
+    /// The path of each disk in [`Vm::disks`].
+    pub data_disks: Vec<String>,
+}
+
+/// The paths for a domain that the operator defines. No node name has an underscore.
+fn unmarked(cluster: &Cluster, vm: &Vm) -> Storage {
+    let stem = format!("{}/{}", cluster.libvirt.clone().unwrap_or_default().folder, vm.name);
+    Storage {
+        identity: String::new(),
+        system_disk: format!("{stem}.qcow2"),
+        seed: format!("{stem}-seed.img"),
+        data_disks: vm.disks.iter().map(|it| format!("{stem}_{}.qcow2", it.serial)).collect(),
+    }
+}
+
+/// A disk has `type='file'`, because AppArmor denies QEMU the files behind `type='volume'` (Launchpad 1677398).
+fn data_disk(path: &str, letter: char, VmDisk { serial, .. }: &VmDisk) -> String {
+    let path = escaped(path);
     format!(
         "    <disk type='file' device='disk'>
       <driver name='qemu' type='qcow2' discard='unmap'/>
-      <source file='{stem}_{serial}.qcow2'/>
+      <source file='{path}'/>
       <target dev='vd{letter}' bus='virtio'/>
       <serial>{serial}</serial>
     </disk>
@@ -55,17 +95,21 @@ fn data_disk(stem: &str, letter: char, VmDisk { serial, .. }: &VmDisk) -> String
 }
 
 /// The XML of one node's VM: UEFI without Secure Boot, because the image's kernel is not signed, and virtio devices.
-fn domain(cluster: &Cluster, node: &Node, vm: &Vm) -> String {
+pub fn domain(cluster: &Cluster, node: &Node, vm: &Vm, storage: &Storage) -> String {
     let (placement, name) = (cluster.libvirt.clone().unwrap_or_default(), &vm.name);
-    let disk = escaped(&format!("{}/{name}", placement.folder));
+    let (accelerator, cpu, smbios) =
+        if placement.emulate { ("qemu", EMULATED_CPU, EMULATED_SMBIOS) } else { ("kvm", HOST_CPU, "") };
     let kind = if matches!(placement.link, Link::Bridge(_)) { "bridge" } else { "network" };
-    let data_disks = ('c'..='z').zip(&vm.disks).map(|(letter, it)| data_disk(&disk, letter, it));
+    let data_disks = ('c'..='z')
+        .zip(&vm.disks)
+        .zip(&storage.data_disks)
+        .map(|((letter, it), path)| data_disk(path, letter, it));
     let devices = String::from_iter(data_disks.chain(vm.nics.iter().map(|nic| interface(kind, nic))));
     format!(
         "<!-- Written by `kindling render`. -->
-<domain type='kvm'>
+<domain type='{accelerator}'>
   <name>{name}</name>
-  <title>{role} {node} of cluster {cluster}</title>
+{identity}  <title>{role} {node} of cluster {cluster}</title>
   <memory unit='MiB'>{memory}</memory>
   <vcpu>{cpus}</vcpu>
   <os firmware='efi'>
@@ -74,23 +118,22 @@ fn domain(cluster: &Cluster, node: &Node, vm: &Vm) -> String {
       <feature enabled='no' name='secure-boot'/>
     </firmware>
     <boot dev='hd'/>
-  </os>
+{smbios}  </os>
   <features>
     <acpi/>
   </features>
-  <cpu mode='host-passthrough'/>
-  <clock offset='utc'/>
+{cpu}  <clock offset='utc'/>
   <on_reboot>restart</on_reboot>
   <on_crash>restart</on_crash>
   <devices>
     <disk type='file' device='disk'>
       <driver name='qemu' type='qcow2' discard='unmap'/>
-      <source file='{disk}.qcow2'/>
+      <source file='{system_disk}'/>
       <target dev='vda' bus='virtio'/>
     </disk>
     <disk type='file' device='disk'>
       <driver name='qemu' type='raw'/>
-      <source file='{disk}-seed.img'/>
+      <source file='{seed}'/>
       <target dev='vdb' bus='virtio'/>
       <readonly/>
     </disk>
@@ -110,6 +153,9 @@ fn domain(cluster: &Cluster, node: &Node, vm: &Vm) -> String {
   </devices>
 </domain>
 ",
+        identity = storage.identity,
+        system_disk = escaped(&storage.system_disk),
+        seed = escaped(&storage.seed),
         role = node.role,
         node = node.name,
         cluster = cluster.name,
@@ -119,6 +165,6 @@ fn domain(cluster: &Cluster, node: &Node, vm: &Vm) -> String {
 }
 
 /// Text for an attribute in single quotes.
-fn escaped(text: &str) -> String {
+pub fn escaped(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('\'', "&apos;")
 }

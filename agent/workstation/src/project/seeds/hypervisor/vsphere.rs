@@ -41,18 +41,25 @@ pub fn for_each_output(
                 node.name
             ));
         }
-        for (key, value) in [("metadata", metadata(&seed)), ("userdata", seed.user_data.expose().to_owned())]
-        {
-            let (encoding, value) = encode(&value);
-            if value.len() > MAX_VALUE_BYTES {
-                return Err(RenderError::TooLong { node: node.name.clone(), key, length: value.len() });
-            }
-            let path = format!("vsphere/{}/guestinfo.{key}", node.name);
-            consume(text(path.clone() + ".encoding", encoding))?;
-            consume(text(path, value))?;
+        for (key, value) in guestinfo(node, &seed)? {
+            consume(text(format!("vsphere/{}/{key}", node.name), value))?;
         }
     }
     consume(text("vsphere/settings", settings(cluster, &vms)))
+}
+
+/// Returns the guestinfo keys that carry the seed, with their values.
+pub fn guestinfo(node: &Node, seed: &Seed) -> Result<Vec<(String, String)>, RenderError> {
+    let mut values = Vec::new();
+    for (key, value) in [("metadata", metadata(seed)), ("userdata", seed.user_data.expose().to_owned())] {
+        let (encoding, value) = encode(&value);
+        if value.len() > MAX_VALUE_BYTES {
+            return Err(RenderError::TooLong { node: node.name.clone(), key, length: value.len() });
+        }
+        values.push((format!("guestinfo.{key}.encoding"), encoding.into()));
+        values.push((format!("guestinfo.{key}"), value));
+    }
+    Ok(values)
 }
 
 /// Returns the name of the encoding, and the encoded text. It is compressed only if necessary, so that it is easy to inspect.
@@ -65,7 +72,7 @@ fn encode(text: &str) -> (&'static str, String) {
 }
 
 /// Returns the node's seed, and whether the manifests had to be left out. The node API can deliver them later.
-fn fitting_seed(cluster: &Cluster, secrets: &Secrets, node: &Node) -> Result<(Seed, bool), RenderError> {
+pub fn fitting_seed(cluster: &Cluster, secrets: &Secrets, node: &Node) -> Result<(Seed, bool), RenderError> {
     let (mut role, api) =
         (seeds::role_file(cluster, secrets, node), seeds::node_api::config(cluster, secrets, node)?);
     let seed = Seed::new(cluster, node, &role, api.as_ref());
