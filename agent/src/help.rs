@@ -6,7 +6,7 @@ use clap::{Arg, Command};
 
 /// Every visible command is in exactly one group. The image's binary has no workstation commands, so a group may be empty.
 pub const GROUPS: [(&str, &[&str]); 5] = [
-    ("Create a cluster", &["doctor", "new", "adopt", "image", "check", "plan", "render"]),
+    ("Create a cluster", &["doctor", "new", "adopt", "image", "check", "plan", "deploy", "render"]),
     (
         "Operate a cluster",
         &[
@@ -24,6 +24,7 @@ pub const GROUPS: [(&str, &[&str]); 5] = [
             "operator",
             "support",
             "report",
+            "destroy",
         ],
     ),
     ("Run a cluster on this host", &["up", "power", "down"]),
@@ -34,7 +35,7 @@ pub const GROUPS: [(&str, &[&str]); 5] = [
 const EXAMPLES: &str = "\
 Examples:
   kindling new --example stacked
-  kindling render --target libvirt
+  kindling deploy
   kindling status
   kindling help upgrade
 

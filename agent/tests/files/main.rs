@@ -9,6 +9,7 @@ mod cli;
 mod cloud_init;
 mod cluster_status;
 mod components;
+mod deploy;
 mod directory;
 mod etcd_database;
 mod features;

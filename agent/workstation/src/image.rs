@@ -12,6 +12,12 @@ use model::text::shell::quoted;
 /// Has every option of the bake. An empty value keeps the bake from inheriting an unrelated variable, such as `OUT`.
 pub type Variables = BTreeMap<String, String>;
 
+/// Returns the directory of the image that a bake without `--out` has written.
+pub fn default_directory() -> PathBuf {
+    let [ubuntu, debian] = ["build/image/ubuntu", "build/image/debian"].map(PathBuf::from);
+    if debian.exists() && !ubuntu.exists() { debian } else { ubuntu }
+}
+
 pub struct Scripts {
     root: PathBuf,
 }

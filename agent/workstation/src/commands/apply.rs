@@ -68,9 +68,28 @@ pub struct Flags {
     /// Also write a script that creates the VM of each new node on this hypervisor
     #[arg(long, value_enum)]
     target: Option<Hypervisor>,
+    /// Whether `kindling deploy` creates the new nodes' VMs next, with seeds of its own.
+    #[arg(skip)]
+    precedes_deploy: bool,
 }
 
 impl Flags {
+    pub(super) fn before_new_vms(launch: LaunchFlags, secrets: SecretsFlags) -> Self {
+        let (direct, replace_generation, out, target) = (None, None, None, None);
+        let (force, ignore_pod_security, precedes_deploy) = (false, false, true);
+        Self {
+            launch,
+            secrets,
+            direct,
+            force,
+            ignore_pod_security,
+            replace_generation,
+            out,
+            target,
+            precedes_deploy,
+        }
+    }
+
     pub fn is_given(&self) -> bool {
         self.launch.is_given()
             || self.secrets.is_given()
@@ -151,6 +170,9 @@ impl Flags {
             if ending.finish(&status) != Exit::Done || status.state != State::Done {
                 return Ok(Exit::Failed);
             }
+        }
+        if self.precedes_deploy {
+            return Ok(Exit::Done);
         }
         let _lock = Lock::acquire(self.secrets.file_in(cx, &file.directory()).path())?;
         let out = self.out.clone().unwrap_or_else(|| file.directory().seeds());
@@ -319,7 +341,7 @@ impl Flags {
             failure.or(Some(Exit::Done))
         } else if dry_run {
             self.launch.console().print(DRY_RUN);
-            Some(Exit::Differs)
+            Some(if self.precedes_deploy && !refusals.is_empty() { Exit::Config } else { Exit::Differs })
         } else if !refusals.is_empty() {
             Some(Exit::Config)
         } else if diff.changes().next().is_none() && diff.new_nodes.is_empty() {

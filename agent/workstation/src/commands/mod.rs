@@ -4,6 +4,8 @@ mod adopt;
 pub mod apply;
 mod check;
 mod completion;
+mod deploy;
+mod destroy;
 mod doctor;
 mod ending;
 mod etcd;
@@ -73,6 +75,16 @@ pub enum Command {
         #[command(subcommand)]
         what: secrets::SecretsCommand,
     },
+    /// Create the missing VMs on vSphere or libvirt, wait until their nodes are ready, and remove the seeds
+    #[command(
+        after_help = "Examples:\n  kindling deploy --dry-run\n  kindling deploy --image build/image/debian --yes\n  kindling deploy --take-over"
+    )]
+    Deploy(Box<deploy::Options>),
+    /// Delete all VMs of the cluster on vSphere or libvirt
+    #[command(
+        after_help = "Examples:\n  kindling destroy --dry-run\n  kindling destroy --confirm prod --delete-data"
+    )]
+    Destroy(destroy::Options),
     /// Write a seed for each node, the admin kubeconfig and the admin credential
     #[command(
         after_help = "Examples:\n  kindling render --target vsphere\n  kindling render --node w4\n  kindling render --dry-run"
@@ -116,12 +128,12 @@ pub enum Command {
         after_help = "Examples:\n  kindling rollout status\n  kindling rollout resume --skip w3\n  kindling rollout history"
     )]
     Rollout(rollout::Options),
-    /// Inspect, repair, shut down or remove nodes through the node API
+    /// Inspect, repair, shut down, replace or remove nodes through the node API
     #[command(
         after_help = "Examples:\n  kindling node status\n  kindling node logs cp1 --container etcd --follow\n  \
         kindling node restart kubelet w1\n  kindling node remove w3 --gone"
     )]
-    Node(node::Options),
+    Node(Box<node::Options>),
     /// Inspect and maintain the etcd cluster
     #[command(after_help = "Examples:\n  kindling etcd status\n  kindling etcd remove-member cp3")]
     Etcd(etcd::Options),
@@ -181,6 +193,7 @@ impl Command {
             Self::Check(options) => options.reads_secrets(),
             Self::Node(options) => options.reads_secrets(),
             Self::Secrets { what } => !matches!(what, secrets::SecretsCommand::Recover(_)),
+            Self::Deploy(_) | Self::Destroy(_) => true,
             Self::Render(_) | Self::Kubeconfig(_) | Self::Operator { .. } | Self::Support(_) => true,
             _ => false,
         }
@@ -198,6 +211,8 @@ impl Command {
             Self::New(options) => options.run(cx),
             Self::Adopt(options) => options.run(),
             Self::Secrets { what } => what.run(cx),
+            Self::Deploy(options) => options.run(cx),
+            Self::Destroy(options) => options.run(cx),
             Self::Render(options) => options.run(cx),
             Self::Kubeconfig(options) => options.run(cx),
             Self::Version(options) => options.run(cx),

@@ -12,10 +12,25 @@ pub fn confirm() -> bool {
         );
         return false;
     }
-    eprint!("continue? [y/N] ");
+    matches!(ask("continue? [y/N] ").as_str(), "y" | "yes")
+}
+
+/// Prompts for the cluster's name. Returns `false` if standard input is not a terminal.
+pub fn confirm_name(name: &str) -> bool {
+    if !std::io::stdin().is_terminal() {
+        eprintln!(
+            "kindling: cannot prompt for confirmation because standard input is not a terminal: add --confirm with the cluster's name to proceed"
+        );
+        return false;
+    }
+    ask(&format!("to destroy the cluster {name}, type its name: ")) == name
+}
+
+fn ask(question: &str) -> String {
+    eprint!("{question}");
     let _ = std::io::stderr().flush();
     let mut answer = String::new();
-    std::io::stdin().lock().read_line(&mut answer).is_ok() && matches!(answer.trim(), "y" | "yes")
+    std::io::stdin().lock().read_line(&mut answer).map(|_| answer.trim().to_owned()).unwrap_or_default()
 }
 
 /// Like [`confirm`], unless `yes` is set. Reports a refusal.

@@ -62,7 +62,7 @@ pub struct Confirmed {
     pub yes: bool,
 }
 
-fn selected<'f>(fleet: &'f Fleet, selector: &Selector) -> Result<Vec<&'f Node>, CliError> {
+pub fn selected<'f>(fleet: &'f Fleet, selector: &Selector) -> Result<Vec<&'f Node>, CliError> {
     if !selector.is_given() {
         return Err(CliError::new(Exit::Usage, "no node is selected", "pass node names, --role or --all"));
     }
@@ -98,7 +98,7 @@ impl Change {
 }
 
 impl Confirmed {
-    fn rollout<'f>(&self, fleet: &'f Fleet, json: bool) -> Rollout<'f> {
+    pub fn rollout<'f>(&self, fleet: &'f Fleet, json: bool) -> Rollout<'f> {
         Rollout { yes: self.yes, ..self.change.rollout(fleet, json) }
     }
 
@@ -108,13 +108,6 @@ impl Confirmed {
 
     pub fn run_to(&self, goal: Goal<'_>, fleet: &Fleet, json: bool, step: Step<'_>) -> CliResult {
         Ok(self.rollout(fleet, json).run_to(goal, &self.change.probe(fleet)?, step))
-    }
-
-    /// Like [`Self::run`], for a change that does not need the selected nodes to respond.
-    pub fn run_without_nodes(&self, fleet: &Fleet, json: bool, work: Work<'_>) -> CliResult {
-        let nodes: Vec<_> =
-            selected(fleet, &self.change.selector)?.into_iter().map(|node| (node, Ok(()))).collect();
-        Ok(self.rollout(fleet, json).run(&nodes, work))
     }
 }
 

@@ -68,11 +68,6 @@ pub struct UpFlags {
     at_once: bool,
 }
 
-fn default_image() -> PathBuf {
-    let [ubuntu, debian] = ["build/image/ubuntu", "build/image/debian"].map(PathBuf::from);
-    if debian.exists() && !ubuntu.exists() { debian } else { ubuntu }
-}
-
 impl UpFlags {
     pub fn run(self) -> CliResult {
         let options = self.options();
@@ -116,7 +111,7 @@ impl UpFlags {
             ..UpOptions::new(
                 self.local.file.path().into(),
                 self.seeds.clone().unwrap_or_else(|| self.local.file.directory().seeds()),
-                self.image.clone().unwrap_or_else(default_image),
+                self.image.clone().unwrap_or_else(crate::image::default_directory),
             )
         }
     }

@@ -37,6 +37,12 @@ pub struct Vm {
     pub agent_status: Option<String>,
 }
 
+impl Vm {
+    pub fn is_agent_done(&self) -> bool {
+        self.agent_status.as_ref().is_some_and(|it| it.starts_with("done"))
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Power {

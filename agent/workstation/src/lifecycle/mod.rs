@@ -4,6 +4,7 @@
 
 pub mod adopted;
 pub mod pods;
+pub mod replace;
 pub mod shutdown;
 pub mod volumes;
 
@@ -27,8 +28,7 @@ pub const MAX_DRAIN_TIMEOUT: Duration = Duration::from_secs(3 * 3600);
 pub const REPAIR_TIMEOUT: Duration = Duration::from_secs(900);
 const AGENT: &str = "kindling";
 const STATIC_PODS: &[&str] = SERVICES.split_at(SERVICES.len() - 4).1;
-const AFTER_REMOVAL: &str =
-    "next: delete the VM and its seed disk, and remove the node from the cluster file";
+const AFTER_REMOVAL: &str = "next: remove the node from the cluster file";
 
 /// How a node is drained before it goes down.
 pub struct Drain {

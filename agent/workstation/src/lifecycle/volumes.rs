@@ -16,6 +16,8 @@ pub struct VolumeGuard<'a> {
     /// The selected nodes that run pods. They are checked together, because they may share the replicas of a volume.
     leaving: BTreeSet<&'a str>,
     abandons: bool,
+    /// The mount points of the disks that stay with the node's name.
+    kept: &'a [String],
     connect: &'a dyn Fn() -> Result<Kube, StepError>,
     /// The volumes at the start of the real run, and of the preview before its prompt.
     listed: [OnceCell<Result<Vec<Stranded>, StepError>>; 2],
@@ -28,7 +30,12 @@ impl<'a> VolumeGuard<'a> {
         connect: &'a dyn Fn() -> Result<Kube, StepError>,
     ) -> Self {
         let leaving = selected.iter().filter(|it| it.role.runs_kubelet()).map(|it| it.name.as_str());
-        Self { leaving: leaving.collect(), abandons, connect, listed: Default::default() }
+        Self { leaving: leaving.collect(), abandons, kept: &[], connect, listed: Default::default() }
+    }
+
+    /// Ignores the volumes below these mount points.
+    pub fn keeping(self, kept: &'a [String]) -> Self {
+        Self { kept, ..self }
     }
 
     fn list(&self, cluster: &Cluster) -> Result<Vec<Stranded>, StepError> {
@@ -47,7 +54,9 @@ impl<'a> VolumeGuard<'a> {
                 "pass this cluster's admin kubeconfig with --kubeconfig",
             ));
         }
-        volumes::stranded(&kube, &live, &self.leaving).map_err(refused)
+        let mut stranded = volumes::stranded(&kube, &live, &self.leaving).map_err(refused)?;
+        stranded.retain(|it| !self.kept.iter().any(|mount| it.is_below(mount)));
+        Ok(stranded)
     }
 
     /// Prints what is lost with `node`. Fails if any selected node has an only copy, so that no node is changed.

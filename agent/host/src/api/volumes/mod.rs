@@ -160,9 +160,19 @@ pub struct Stranded {
     pub volume: String,
     /// False for scratch data, for a DaemonSet's state, and for a volume that is empty or on shared storage.
     pub is_only_copy: bool,
+    /// The directory on the node, if the volume specifies one.
+    pub path: Option<String>,
 }
 
 impl Stranded {
+    /// Whether the volume is on the file system at `mount`. On a node, /mnt links to /var/mnt.
+    pub fn is_below(&self, mount: &str) -> bool {
+        let Some(path) = self.path.as_deref().map(Path::new) else { return false };
+        let resolved =
+            path.strip_prefix("/mnt").map_or_else(|_| path.into(), |it| Path::new("/var/mnt").join(it));
+        resolved.starts_with(mount) && path.iter().all(|it| it != "..")
+    }
+
     /// Describes the loss, once the operator has accepted it.
     pub fn warning(&self) -> String {
         let action = if self.is_only_copy { "abandoning" } else { "the cluster loses" };
@@ -210,9 +220,14 @@ impl<'a> Finder<'a> {
         Self { nodes, leaving, users: BTreeMap::new(), ephemeral: BTreeSet::new(), found: BTreeSet::new() }
     }
 
-    fn add(&mut self, node: &str, volume: &str, is_only_copy: bool) {
+    fn add(&mut self, node: &str, volume: &str, path: Option<&str>, is_only_copy: bool) {
         if self.leaving.contains(node) {
-            self.found.insert(Stranded { node: node.into(), volume: shown(volume), is_only_copy });
+            self.found.insert(Stranded {
+                node: node.into(),
+                volume: shown(volume),
+                is_only_copy,
+                path: path.map(Into::into),
+            });
         }
     }
 
@@ -229,9 +244,9 @@ impl<'a> Finder<'a> {
             } else if volume["ephemeral"].is_object() {
                 self.ephemeral.insert(format!("{name}-{}", text(&volume["name"])));
             } else if volume["emptyDir"].is_object() && !is_per_node {
-                self.add(node, &format!("emptyDir {} (pod {name})", text(&volume["name"])), false);
+                self.add(node, &format!("emptyDir {} (pod {name})", text(&volume["name"])), None, false);
             } else if let Some(path) = host_path(volume).filter(|_| may_write(spec, volume)) {
-                self.add(node, &format!("hostPath {path} (pod {name})"), !is_per_node);
+                self.add(node, &format!("hostPath {path} (pod {name})"), Some(path), !is_per_node);
             }
         }
     }
@@ -259,7 +274,7 @@ impl<'a> Finder<'a> {
         } else {
             return;
         };
-        holders.into_iter().for_each(|node| self.add(node, &description, is_only_copy));
+        holders.into_iter().for_each(|node| self.add(node, &description, volume.path(), is_only_copy));
     }
 }
 

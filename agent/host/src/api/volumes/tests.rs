@@ -114,3 +114,24 @@ fn only_a_workloads_writable_host_path_is_an_only_copy() {
     let scratch = pod("w1", json!({ "name": "data", "ephemeral": {} }));
     assert_eq!(losses(&["w1"], &[scratch], &[bound("local", on(HOSTNAME, "In", &["w1"]))]), "w1");
 }
+
+#[test]
+fn volume_is_below_a_mount_only_by_whole_components() {
+    for (path, expected) in [
+        (Some("/var/mnt/data"), true),
+        (Some("/var/mnt/data/db"), true),
+        (Some("/mnt/data/db"), true),
+        (Some("/var/mnt/data2"), false),
+        (Some("/var/mnt/data/../other"), false),
+        (Some("/var/mnt"), false),
+        (None, false),
+    ] {
+        let volume = Stranded {
+            node: "w1".into(),
+            volume: String::new(),
+            is_only_copy: true,
+            path: path.map(Into::into),
+        };
+        assert_eq!(volume.is_below("/var/mnt/data"), expected, "{path:?}");
+    }
+}

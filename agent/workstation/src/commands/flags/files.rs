@@ -27,7 +27,7 @@ impl Context {
     }
 }
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 pub struct ClusterFile {
     /// The cluster file [default: cluster.toml]
     #[arg(long, value_name = "FILE", global = true)]
@@ -72,14 +72,14 @@ impl ClusterFile {
 }
 
 /// Shows `--age-identity` in the help of the commands that read secrets. clap passes its value up to [`Context`].
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 pub struct AgeIdentity {
     /// The age identity that decrypts secrets.toml.age [default: the file in $KINDLING_AGE_IDENTITY]
     #[arg(long, value_name = "FILE")]
     age_identity: Option<PathBuf>,
 }
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 pub struct SecretsFlags {
     /// The secrets file [default: secrets.toml or secrets.toml.age in the cluster directory]
     #[arg(long, value_name = "FILE")]

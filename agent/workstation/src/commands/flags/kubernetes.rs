@@ -19,7 +19,7 @@ use model::error::{CliError, Exit};
 use model::paths::ROLE_FILE;
 use model::role::RoleFile;
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 pub struct ClusterAccess {
     #[command(flatten)]
     pub file: ClusterFile,

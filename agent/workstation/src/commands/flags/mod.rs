@@ -1,6 +1,7 @@
 //! The flags that several commands share, so that each has one meaning and one default.
 
 mod files;
+pub mod hypervisor;
 mod kubernetes;
 mod node_api;
 pub mod rollout;

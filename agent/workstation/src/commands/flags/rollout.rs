@@ -83,6 +83,14 @@ pub struct LaunchFlags {
 }
 
 impl LaunchFlags {
+    /// For a command that starts a rollout as one of its steps.
+    pub fn with_default_pace(access: ClusterAccess, skip: Vec<String>, yes: bool, json: bool) -> Self {
+        let matches = <Self as clap::Args>::augment_args(clap::Command::new("")).get_matches_from([""]);
+        let defaults =
+            <Self as clap::FromArgMatches>::from_arg_matches(&matches).expect("every flag is optional");
+        Self { access, yes, json, overrides: OverrideFlags { skip, force_drain: Vec::new() }, ..defaults }
+    }
+
     pub fn is_given(&self) -> bool {
         self.access.is_given()
             || self.credential.is_given()

@@ -26,7 +26,7 @@ pub struct BuildOptions {
     file: ClusterFile,
     #[command(flatten)]
     table: flags::Table<true>,
-    /// Also package the disk for vSphere, as kindling.ova
+    /// Also package the disk for vSphere, as kindling.ova [default: if the cluster file has [vsphere]]
     #[arg(long, conflicts_with = "tree-only")]
     ova: bool,
     /// Check the options and print the image's version; write only to the cache
@@ -42,6 +42,8 @@ impl Command {
         let Self::Build(options) = self;
         let BuildOptions { file, table, ova, dry_run, json } = *options;
         let (variables, out) = (table.variables(&file)?, table.out());
+        let is_for_vsphere = || file.load_optional().ok().flatten().is_some_and(|it| it.vsphere.is_some());
+        let ova = ova || (variables.get("TREE_ONLY").is_none_or(String::is_empty) && is_for_vsphere());
         let scripts = Scripts::unpack(cx.image_sources, &table.cache()?)?;
         let Some(mut version) = scripts.run("bake", &["--dry-run"], &variables)? else {
             return Ok(Exit::Config);

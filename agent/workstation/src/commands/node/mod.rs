@@ -6,7 +6,9 @@ pub(super) mod inspect;
 mod logs;
 mod removal;
 mod renew;
+mod replace;
 mod shutdown;
+mod vms;
 
 use std::time::Duration;
 
@@ -128,10 +130,14 @@ enum Command {
         #[arg(long)]
         force: bool,
     },
-    /// Reset nodes and power them off, remove dead nodes from the cluster, or drain the old nodes of an adopted cluster
+    /// Give a node a new VM on vSphere or libvirt, in the declared size and with its data disks
+    Replace(replace::ReplaceFlags),
+    /// Reset nodes and delete their VMs or power them off, remove dead nodes from the cluster, or drain the old nodes of an adopted cluster
     Remove {
         #[command(flatten)]
         flags: removal::RemovalFlags,
+        #[command(flatten)]
+        vms: vms::VmFlags,
         /// The node is dead: remove its etcd member and its Node without it
         #[arg(long)]
         gone: bool,
@@ -160,7 +166,7 @@ enum Command {
 
 impl Options {
     pub fn reads_secrets(&self) -> bool {
-        matches!(self.command, Command::RenewCerts(_))
+        matches!(self.command, Command::RenewCerts(_) | Command::Remove { .. } | Command::Replace(_))
     }
 
     pub fn run(self, cx: &Context) -> CliResult {
@@ -204,7 +210,8 @@ impl Options {
             Command::Reboot(flags) => flags.reboot(&access, fleet, json),
             Command::Shutdown(flags) => shutdown::run(&flags, &access, fleet, json),
             Command::Reset { flags, force } => flags.reset(access.file, fleet, json, force),
-            Command::Remove { flags, gone } => flags.remove(access.file, fleet, json, gone),
+            Command::Replace(flags) => flags.run(cx, access.file, fleet, json),
+            Command::Remove { flags, vms, gone } => flags.remove(cx, &vms, access.file, fleet, json, gone),
             Command::Rejoin(confirmed) => {
                 confirmed.run_to(stepwise(REPAIR_TIMEOUT), fleet, json, &lifecycle::rejoin)
             }

@@ -1,6 +1,7 @@
 //! Implements `kindling render`.
 
-mod running;
+mod follow;
+pub(super) mod running;
 mod summary;
 
 use std::path::{Path, PathBuf};
@@ -10,18 +11,17 @@ use time::OffsetDateTime;
 
 use crate::client::connector;
 use crate::client::kubernetes::token::{self, ApiAccess, REACH_THE_API, TokenError};
-use crate::client::ledger::{self, Fetched, adopt};
 use crate::commands::completion;
 use crate::commands::flags::{Context, Inputs, load_inputs_by};
 use crate::console::{self, Console};
 use crate::project::cluster_file::{self, Cluster};
 use crate::project::directory::Lock;
 use crate::project::directory::seen::Seen;
-use crate::project::directory::versions;
 use crate::project::secrets::sealed::SecretsFile;
 use crate::project::secrets::{Expired, Secrets};
 use crate::project::seeds::hypervisor::Target;
 use crate::project::seeds::{self, existing};
+pub(super) use follow::Follower;
 use host::kube::KubeError;
 use model::error::{CliError, CliResult, Exit};
 use model::role::types::{RoleName, Timestamp};
@@ -29,6 +29,10 @@ use summary::Summary;
 
 /// If set to 1, `render` behaves as with `--no-endpoint-check`.
 const NO_ENDPOINT_CHECK_VARIABLE: &str = "KINDLING_NO_ENDPOINT_CHECK";
+
+pub(super) fn skips_endpoint_check() -> bool {
+    std::env::var_os(NO_ENDPOINT_CHECK_VARIABLE).is_some_and(|it| it == "1")
+}
 
 #[derive(clap::Args)]
 pub struct RenderOptions {
@@ -124,7 +128,15 @@ impl RenderOptions {
                 Some(created) => {
                     cluster.is_running = true;
                     secrets = secrets.with_token(created.token, created.expires);
-                    self.follow_cluster(&mut cluster, &mut secrets, node, &seen, created.kubernetes)?;
+                    let (cluster_file, console) = (self.inputs.cluster_file.path(), self.console());
+                    let follower = Follower {
+                        cluster_file,
+                        seen: &seen,
+                        access: &access,
+                        console,
+                        is_rescue: self.rescue,
+                    };
+                    follower.follow(&mut cluster, &mut secrets, node, created.kubernetes)?;
                 }
                 // A cluster without quorum creates no token, but it exists. So may one whose server stalls.
                 None => {
@@ -180,54 +192,10 @@ impl RenderOptions {
         })
     }
 
-    /// Gives the seed of a node that joins a running cluster what the files may lack. Changes neither file.
-    fn follow_cluster(
-        &self,
-        cluster: &mut Cluster,
-        secrets: &mut Secrets,
-        node: &cluster_file::Node,
-        seen: &Seen,
-        running: Option<model::role::types::KubernetesVersion>,
-    ) -> Result<(), CliError> {
-        if let Some(version) =
-            running.filter(|it| *it != cluster.kubernetes && it.minor.abs_diff(cluster.kubernetes.minor) <= 1)
-        {
-            self.console().print(format!(
-                "note      the seed has the cluster's Kubernetes version, {version}, instead of {}",
-                cluster.kubernetes
-            ));
-            cluster.kubernetes = version;
-        }
-        let is_forwarded = running::is_forwarded(cluster, &self.access())?;
-        let Some(Fetched { ledger, .. }) =
-            (!is_forwarded).then(|| Fetched::from(cluster, secrets).ok()).flatten()
-        else {
-            return Ok(());
-        };
-        if let Some(api) = &mut secrets.node_api {
-            adopt::operators(api, &ledger)?;
-        }
-        let summary = ledger.summary(Default::default());
-        let is_outdated =
-            seen.is_outdated(&summary, versions::current(self.inputs.cluster_file.path()).as_deref());
-        if let Some(current) = summary.current().filter(|_| is_outdated && !self.rescue) {
-            self.console().print(format!(
-                "note      the cluster file may be outdated, so the node gets the cluster-wide settings of {}",
-                ledger::describe(current)
-            ));
-            if node.role == RoleName::Worker {
-                adopt::worker_settings(cluster, secrets, &ledger);
-            }
-        }
-        Ok(())
-    }
-
     fn identity_check(&self) -> IdentityCheck {
         if self.new_cluster {
             IdentityCheck::NewCluster
-        } else if self.no_endpoint_check
-            || std::env::var_os(NO_ENDPOINT_CHECK_VARIABLE).is_some_and(|it| it == "1")
-        {
+        } else if self.no_endpoint_check || skips_endpoint_check() {
             IdentityCheck::Seeds
         } else {
             IdentityCheck::SeedsAndEndpoint
