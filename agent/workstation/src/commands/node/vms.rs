@@ -14,7 +14,7 @@ use crate::project::secrets::{Expired, Secrets};
 use model::error::{CliError, CliResult, Diagnostic};
 use model::text::hidden::shown;
 
-const NOT_OWNED: &str = "delete the node's VM and its seed disk yourself: the seed still has the node's keys";
+const NOT_OWNED: &str = "delete the VM and its seed disk yourself: the seed still has the node's keys";
 
 #[derive(clap::Args)]
 pub struct VmFlags {
