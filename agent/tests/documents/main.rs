@@ -42,11 +42,6 @@ const UNCHECKED: [(&str, &str, &str); 5] = [
         "upgrade to image 1.37.2-261130.0601-5fc368e",
         "needs a cluster; follows upgrade/describe.rs",
     ),
-    (
-        "docs/vsphere.md",
-        "mycluster-cp1: poweredOn: done in 64 s",
-        "what `tests/hypervisor/vsphere` has govc say",
-    ),
     ("docs/nodes.md", "Kubernetes v1.37.2 at 10.0.0.10:6443", "tests/files/cluster_status.rs compares it"),
 ];
 

@@ -58,6 +58,7 @@ const EXEMPTIONS: &[(&str, &str)] = &[
     ("node/src/bootstrap/preflight.rs", "modprobe"),
     ("node/src/bootstrap/preflight.rs", "swapoff"),
     ("node/src/system/slots/error.rs", "gpg"),
+    ("workstation/src/hypervisor/libvirt/", "virsh"),
     ("workstation/src/project/cluster_file/placement.rs", "virsh"),
     ("workstation/src/client/connector/proxy.rs", "ssh -N -D"),
     ("workstation/src/project/files.rs", "chmod"),

@@ -50,21 +50,12 @@ fn outputs(cluster: &Cluster, secrets: &Secrets, target: Target) -> Vec<seeds::O
 }
 
 #[test]
-fn settings_metadata_and_domains_are_as_recorded() {
+fn metadata_and_domains_are_as_recorded() {
     let golden = data("golden").join("hypervisor");
     let vsphere = outputs(&lecture(VSPHERE), &dummies(), Target::Vsphere);
-    assert_golden(&golden.join("vsphere-settings"), &value(&vsphere, "vsphere/settings"));
     assert_golden(&golden.join("vsphere-metadata"), &decoded(&vsphere, "vsphere/node1/guestinfo.metadata"));
     let libvirt = outputs(&lecture(LIBVIRT), &dummies(), Target::Libvirt);
-    assert_golden(&golden.join("libvirt-settings"), &value(&libvirt, "libvirt/settings"));
     assert_golden(&golden.join("libvirt-domain.xml"), &value(&libvirt, "libvirt/node1.xml"));
-}
-
-/// Without the table govc's own environment decides.
-#[test]
-fn what_the_cluster_file_leaves_out_is_left_to_govc() {
-    let settings = value(&outputs(&lecture(""), &dummies(), Target::Vsphere), "vsphere/settings");
-    assert!(!settings.contains("GOVC_") && settings.contains(" 2 4096 20\n"), "{settings}");
 }
 
 #[test]
@@ -83,9 +74,7 @@ fn guestinfo_is_the_seed() {
         assert!(!decoded(&outputs, &of("metadata")).contains("PRIVATE KEY"));
     }
     let secret = REAL.token.expose().to_owned();
-    for path in ["vsphere/settings", "vsphere/deploy.sh"] {
-        assert!(!value(&outputs, path).contains(&secret), "{path}");
-    }
+    assert!(!value(&outputs, "vsphere/deploy.sh").contains(&secret));
 }
 
 /// vCenter and ESXi take addresses that people give only from this block, unless told not to look.
@@ -121,13 +110,12 @@ fn files_are_their_owners_alone_and_scripts_can_be_run() {
 }
 
 #[test]
-fn one_node_alone_is_rendered_with_the_settings_of_all() {
+fn one_node_is_rendered_alone() {
     let outputs =
         crate::support::rendered(&lecture(VSPHERE), &dummies(), Some("node1"), Some(Target::Vsphere))
             .unwrap();
     let values: Vec<_> = outputs.iter().filter(|o| o.path.to_string_lossy().contains("guestinfo")).collect();
     assert!(values.iter().all(|o| o.path.starts_with("vsphere/node1")) && values.len() == 4);
-    assert!(value(&outputs, "vsphere/settings").contains("master1 00:50:56:"));
 }
 
 /// A registry's CA as large as a bundle: VMware's tools would cut it.
@@ -272,60 +260,26 @@ fn domain_is_well_formed_if_a_name_has_two_hyphens() {
     assert!(is_valid, "{output}");
 }
 
-/// Renders the script, and runs it with a shell script in place of the hypervisor's client. Returns the success and the output.
-fn run_with_stub(
-    scratch: &Scratch,
-    script: &str,
-    argument: &str,
-    (client, stub): (&str, &str),
-) -> (bool, String) {
-    let path = scratch.write(client, &format!("#!/bin/sh\n{stub}\n"));
-    fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
-    let command =
-        format!("umask 022; cd \"$0\"; PATH=$PWD:$PATH GOVC_URL=stub bash seeds/{script} {argument}");
-    run("sh", &["-c", &command, scratch.path("").to_str().unwrap()]).unwrap()
-}
-
 #[test]
-fn libvirt_disks_are_private_even_if_an_earlier_script_created_them() {
+fn scripts_call_deploy_with_the_cluster_file_of_a_moved_directory() {
     let scratch = Scratch::new();
-    let Some(_) = run("qemu-img", &["create", "-f", "qcow2", scratch.path("image").to_str().unwrap(), "1M"])
-    else {
-        return;
-    };
-    let tables = format!(
-        "[libvirt]\nfolder = {:?}\n[pools.big]\ncount = 1\naddresses = '10.0.0.50-10.0.0.59/24'\n\
-         disks = [{{ serial = 'data1', mount = '/var/mnt/data', size_gb = 1 }}]\n",
-        scratch.path("disks")
-    );
-    seeds::write(&lecture(&tables), &dummies(), &scratch.path("seeds"), None, Some(Target::Libvirt), false)
-        .unwrap();
-    for virsh in ["[ $1 != domstate ]", "true"] {
-        let (passed, output) = run_with_stub(&scratch, "libvirt/define.sh", "image", ("virsh", virsh));
-        assert!(passed && scratch.path("disks/kang-big-1_data1.qcow2").exists(), "{output}");
-        for path in fs::read_dir(scratch.path("disks")).unwrap().map(|entry| entry.unwrap().path()) {
-            assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600, "{path:?}");
-            fs::set_permissions(path, fs::Permissions::from_mode(0o644)).unwrap();
-        }
+    let stub = scratch.write("kindling", "#!/bin/sh\nprintf '%s|' \"$@\"\n");
+    fs::set_permissions(stub, fs::Permissions::from_mode(0o755)).unwrap();
+    fs::create_dir(scratch.path("old")).unwrap();
+    for target in [Target::Vsphere, Target::Libvirt] {
+        seeds::write(&lecture(""), &dummies(), &scratch.path("old/seeds"), None, Some(target), false)
+            .unwrap();
     }
-}
-
-#[test]
-fn scrub_fails_if_a_seed_may_remain() {
-    let scratch = Scratch::new();
-    seeds::write(&lecture(VSPHERE), &dummies(), &scratch.path("seeds"), None, Some(Target::Vsphere), false)
-        .unwrap();
-    for (info_of_node1, is_scrubbed) in [
-        ("echo '  guestinfo.kindling.status:  done in 9 s'", true),
-        ("echo '  guestinfo.userdata:  ---'", true),
-        ("echo '  guestinfo.kindling.status:  failed'", false),
-        ("true", false),
-        ("exit 1", false),
+    fs::rename(scratch.path("old"), scratch.path("new dir")).unwrap();
+    for (line, expected) in [
+        ("vsphere/deploy.sh 'a b.ova'", "vsphere|--take-over|--yes|--no-apply|--no-wait|--image|a b.ova"),
+        ("vsphere/deploy.sh --no-start", "vsphere|--take-over|--yes|--no-apply|--no-start"),
+        ("vsphere/deploy.sh scrub", "vsphere|--take-over|--scrub"),
+        ("libvirt/define.sh q --no-start", "libvirt|--take-over|--yes|--no-apply|--no-start|--image|q"),
     ] {
-        let govc = format!(
-            "case $* in *' -h') echo '  -f=[]' ;; vm.info*node1) {info_of_node1} ;; vm.info*) echo ' guestinfo.kindling.status: done' ;; esac"
-        );
-        let (passed, output) = run_with_stub(&scratch, "vsphere/deploy.sh", "scrub", ("govc", &govc));
-        assert_eq!((passed, output.contains("node1: removed")), (is_scrubbed, is_scrubbed), "{output}");
+        let command = format!("cd \"$0\"; PATH=$PWD:$PATH bash 'new dir'/seeds/{line}");
+        let (_, output) = run("sh", &["-c", &command, scratch.0.to_str().unwrap()]).unwrap();
+        let file = scratch.path("new dir/cluster.toml");
+        assert_eq!(output, format!("deploy|--target|{expected}|--cluster|{}|", file.display()));
     }
 }

@@ -187,11 +187,7 @@ fn inventory_and_hypervisor_files_are_as_recorded() {
     let inventory = String::from_utf8(hypervisor::inventory(&cluster, None).bytes).unwrap();
     assert_golden(&golden.join("inventory-1.json"), &inventory);
     let scratch = Scratch::new();
-    for (target, file) in [
-        (Target::Vsphere, "vsphere/settings"),
-        (Target::Proxmox, "proxmox/settings"),
-        (Target::Libvirt, "libvirt/big-1.xml"),
-    ] {
+    for (target, file) in [(Target::Proxmox, "proxmox/settings"), (Target::Libvirt, "libvirt/big-1.xml")] {
         seeds::write(&cluster, &dummies(), &scratch.0, None, Some(target), false).unwrap();
         assert_golden(
             &golden.join(format!("pool-{}", file.replace('/', "-"))),

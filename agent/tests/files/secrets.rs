@@ -236,7 +236,7 @@ fn new_writes_its_files_and_overwrites_none() {
     let error = new::create(&Scratch::new().0, Some("huge"), NOW).unwrap_err().with_remedy();
     assert_eq!(
         error,
-        "unknown example `huge`\n  remedy: choose one of template, lecture, stacked, single, demo, external-etcd, default"
+        "unknown example `huge`\n  remedy: choose one of template, lecture, stacked, single, demo, external-etcd, vsphere, libvirt, default"
     );
 }
 

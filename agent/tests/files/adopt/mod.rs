@@ -404,7 +404,7 @@ fn only_the_named_node_gets_a_seed_and_a_vm() {
     {
         seeds::write(&cluster, &dummies(), &scratch.0, Some("node1"), Some(target), false).unwrap();
         let settings = fs::read_to_string(scratch.path(directory).join("settings")).unwrap();
-        let nodes = settings.split("\nnodes='").nth(1).unwrap().split('\'').next().unwrap();
-        assert!(nodes.starts_with("node1 ") && nodes.lines().count() == 1, "{settings}");
+        let nodes = settings.split("\nnodes=").nth(1).unwrap().split('\'').nth(1).unwrap();
+        assert!(nodes.split(' ').next() == Some("node1") && nodes.lines().count() == 1, "{settings}");
     }
 }

@@ -22,7 +22,8 @@ pub fn keys() -> impl Iterator<Item = String> {
     let others = "network.dhcp_range network.subnets[].link network.subnets[].vlan adopted \
         network.routes network.subnets[].routes nodes.*.cards[].link nodes.*.cards[].mtu nodes.*.cards[].vlan nodes.*.cards[].routes \
         nodes.*.cpus nodes.*.memory_mb nodes.*.disk_gb nodes.*.disks[].size_gb \
-        nodes.*.datastore nodes.*.resource_pool nodes.*.host libvirt.hosts";
+        nodes.*.datastore nodes.*.resource_pool nodes.*.host libvirt.hosts \
+        vsphere.datacenter vsphere.datastore vsphere.folder vsphere.resource_pool";
     let pools =
         workstation::reference::keys().into_iter().filter(|it| !it.table && it.key.starts_with("pools."));
     let listed = SAMPLES.iter().map(|sample| sample.0).chain([others]).flat_map(str::split_whitespace);

@@ -369,25 +369,21 @@ fn of_machines() -> Vec<Row> {
 
 fn of_hypervisors() -> Vec<Row> {
     let vsphere = |key, line: &str, trace: &str| {
-        row(key, format!("[vsphere]\n{line}"), "w1", Render(Target::Vsphere, "vsphere/settings"), trace)
+        row(key, format!("[vsphere]\n{line}"), "w1", Render(Target::Vsphere, "inventory.json"), trace)
     };
     let libvirt = |key, line: &str, file, trace: &str| {
         row(key, format!("[libvirt]\n{line}"), "w1", Render(Target::Libvirt, file), trace)
     };
-    let (domain, settings) = ("libvirt/w1.xml", "libvirt/settings");
+    let domain = "libvirt/w1.xml";
     vec![
-        vsphere("vsphere.cpus", "cpus = 7", " 7 4096 20"),
-        vsphere("vsphere.memory_mb", "memory_mb = 7776", " 2 7776 20"),
-        vsphere("vsphere.disk_gb", "disk_gb = 77", " 2 4096 77"),
-        vsphere("vsphere.datacenter", "datacenter = \"marked\"", "GOVC_DATACENTER='marked'"),
-        vsphere("vsphere.datastore", "datastore = \"marked\"", "GOVC_DATASTORE='marked'"),
-        vsphere("vsphere.folder", "folder = \"marked\"", "GOVC_FOLDER='marked'"),
-        vsphere("vsphere.network", "network = \"marked\"", "GOVC_NETWORK='marked'"),
-        vsphere("vsphere.resource_pool", "resource_pool = \"marked\"", "GOVC_RESOURCE_POOL='marked'"),
+        vsphere("vsphere.cpus", "cpus = 7", "\"cpus\": 7"),
+        vsphere("vsphere.memory_mb", "memory_mb = 7776", "\"memory_mb\": 7776"),
+        vsphere("vsphere.disk_gb", "disk_gb = 77", "\"disk_gb\": 77"),
+        vsphere("vsphere.network", "network = \"marked\"", "marked"),
         libvirt("libvirt.cpus", "cpus = 7", domain, "<vcpu>7</vcpu>"),
         libvirt("libvirt.memory_mb", "memory_mb = 7776", domain, ">7776</memory>"),
-        libvirt("libvirt.disk_gb", "disk_gb = 77", settings, "base-w1 77"),
-        libvirt("libvirt.folder", "folder = \"/srv/marked\"", settings, "/srv/marked"),
+        libvirt("libvirt.disk_gb", "disk_gb = 77", "inventory.json", "\"disk_gb\": 77"),
+        libvirt("libvirt.folder", "folder = \"/srv/marked\"", domain, "/srv/marked"),
         libvirt("libvirt.network", "network = \"marked\"", domain, "network='marked'"),
         libvirt("libvirt.emulate", "emulate = true", domain, "<domain type='qemu'>"),
         libvirt("libvirt.bridge", "bridge = \"marked\"", domain, "bridge='marked'"),

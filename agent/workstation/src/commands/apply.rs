@@ -370,7 +370,8 @@ impl Flags {
                 token::create(cluster, &secrets, cluster.named(name)?, &api, OffsetDateTime::now_utc())?;
             secrets = secrets.with_token(created.token, created.expires);
         }
-        seeds::write(cluster, &secrets, out, Some(name), self.target, false)?;
+        let origin = self.secrets.origin(&access.file, access.kubeconfig.as_deref());
+        seeds::write_from(&origin, cluster, &secrets, out, Some(name), self.target, false)?;
         self.launch.console().print(format!(
             "{name}: wrote its seed to {}; boot the node with that seed",
             out.join(name).display()

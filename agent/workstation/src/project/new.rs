@@ -47,13 +47,15 @@ impl Diagnostic for NewError {
 }
 
 /// The cluster files that `kindling new --example` offers.
-pub const EXAMPLES: [(&str, &str); 7] = [
+pub const EXAMPLES: [(&str, &str); 9] = [
     ("template", include_str!("cluster_file/template.toml")),
     ("lecture", include_str!("../../../../examples/lecture.toml")),
     ("stacked", include_str!("../../../../examples/stacked.toml")),
     ("single", include_str!("../../../../examples/single.toml")),
     ("demo", include_str!("../../../../examples/demo.toml")),
     ("external-etcd", include_str!("../../../../examples/external-etcd.toml")),
+    ("vsphere", include_str!("../../../../examples/vsphere.toml")),
+    ("libvirt", include_str!("../../../../examples/libvirt.toml")),
     ("default", include_str!("cluster_file/default.toml")),
 ];
 

@@ -1,6 +1,7 @@
 //! Implements `kindling doctor`, which checks the workstation and installs nothing.
 
 mod check;
+mod hypervisor;
 mod local;
 
 use serde_json::json;
@@ -21,6 +22,7 @@ const OUTPUT_GIB: u64 = 5;
 enum Task {
     Bake,
     Up,
+    Deploy,
 }
 
 #[derive(clap::Args)]
@@ -39,9 +41,13 @@ pub struct Options {
 
 impl Options {
     pub fn run(&self, cx: &Context) -> CliResult {
-        let mut checks = if self.task == Some(Task::Up) { Vec::new() } else { self.bake_checks(cx)? };
-        if self.task != Some(Task::Bake) {
+        let includes = |task| self.task.is_none_or(|it| it == task);
+        let mut checks = if includes(Task::Bake) { self.bake_checks(cx)? } else { Vec::new() };
+        if includes(Task::Up) {
             checks.extend(local::checks());
+        }
+        if includes(Task::Deploy) {
+            checks.extend(hypervisor::checks(self.file.path(), self.task.is_some())?);
         }
         let is_ready = checks.iter().all(|check| check.state != State::Error);
         if self.json {

@@ -8,6 +8,7 @@ use crate::project::cluster_file::{self, Cluster};
 use crate::project::directory::{CLUSTER_FILE, ClusterDirectory, SECRETS_FILE};
 use crate::project::secrets::sealed::SecretsFile;
 use crate::project::secrets::{Expired, Secrets};
+use crate::project::seeds::hypervisor::Origin;
 use model::error::{CliError, Exit};
 use model::text::input::Report;
 
@@ -91,6 +92,16 @@ pub struct SecretsFlags {
 impl SecretsFlags {
     pub fn is_given(&self) -> bool {
         self.secrets.is_some()
+    }
+
+    /// Returns the files that the script of `--target` must pass to `kindling deploy`.
+    pub fn origin(&self, cluster: &ClusterFile, kubeconfig: Option<&Path>) -> Origin {
+        Origin::new(&[
+            ("--cluster", Some(cluster.path())),
+            ("--secrets", self.secrets.as_deref()),
+            ("--age-identity", self.identity.age_identity.as_deref()),
+            ("--kubeconfig", kubeconfig),
+        ])
     }
 
     /// Returns the file on the command line, or the one in `directory`.

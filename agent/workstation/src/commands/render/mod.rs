@@ -146,7 +146,18 @@ impl RenderOptions {
             },
             None => cluster.is_running = probe(&cluster)?,
         }
-        let files = seeds::write(&cluster, &secrets, out, self.node.as_deref(), self.target, self.dry_run)?;
+        let mut origin =
+            self.inputs.secrets_file.origin(&self.inputs.cluster_file, self.kubeconfig.as_deref());
+        (origin.skips_endpoint_check, origin.is_new_cluster) = (self.no_endpoint_check, self.new_cluster);
+        let files = seeds::write_from(
+            &origin,
+            &cluster,
+            &secrets,
+            out,
+            self.node.as_deref(),
+            self.target,
+            self.dry_run,
+        )?;
         let summary = Summary {
             version: 1,
             dry_run: self.dry_run,

@@ -29,7 +29,7 @@ use model::role::shared::{Arguments, Flannel, KubeletSettings, Registry, Snapsho
 use model::role::types::*;
 use seed::Seed;
 
-pub use write::write;
+pub use write::{write, write_from};
 
 #[derive(Debug, thiserror::Error)]
 pub enum RenderError {

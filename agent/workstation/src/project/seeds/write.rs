@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::hypervisor::{self, Target};
+use super::hypervisor::{self, Origin, Target};
 use super::{Output, RenderError, for_each_output};
 use crate::console;
 use crate::project::batch::{Batch, Written};
@@ -22,6 +22,19 @@ pub fn write(
     target: Option<Target>,
     dry_run: bool,
 ) -> Result<Vec<Written>, RenderError> {
+    write_from(&Origin::default(), cluster, secrets, directory, only, target, dry_run)
+}
+
+/// Like [`write`], and tells the hypervisor's script which files the command has read.
+pub fn write_from(
+    origin: &Origin,
+    cluster: &Cluster,
+    secrets: &Secrets,
+    directory: &Path,
+    only: Option<&str>,
+    target: Option<Target>,
+    dry_run: bool,
+) -> Result<Vec<Written>, RenderError> {
     let (mut batch, mut reported) = (Batch::new(directory, dry_run)?, Instant::now());
     let mut add = |output: Output| {
         if reported.elapsed() >= PROGRESS_INTERVAL {
@@ -33,6 +46,7 @@ pub fn write(
     for_each_output(cluster, secrets, only, &mut add)?;
     add(hypervisor::inventory(cluster, target))?;
     if let Some(target) = target {
+        hypervisor::settings(cluster, only, target, directory, origin).into_iter().try_for_each(&mut add)?;
         hypervisor::for_each_output(cluster, secrets, only, target, add)?;
     }
     Ok(batch.commit()?)

@@ -1,11 +1,10 @@
 //! Domain XML (<https://libvirt.org/formatdomain.html>) for each node, to be used with the image's qcow2.
 
-use super::shared::{is_listed, table, text};
+use super::shared::text;
 use super::vm::{Nic, Target, Vm, VmDisk};
 use crate::project::cluster_file::placement::Link;
 use crate::project::cluster_file::{Cluster, Node};
-use crate::project::seeds::Output;
-use model::text::shell::quoted;
+use crate::project::seeds::{Output, gets_seed};
 
 const HOST_CPU: &str = "  <cpu mode='host-passthrough'/>\n";
 /// The CPU and the kernel parameters of `kindling up`, whose QEMU driver gives the reasons.
@@ -23,25 +22,12 @@ const EMULATED_CPU: &str = "  <cpu mode='maximum'>
 const EMULATED_SMBIOS: &str = "    <smbios mode='sysinfo'/>\n";
 
 pub fn outputs(cluster: &Cluster, only: Option<&str>) -> Vec<Output> {
-    let (mut outputs, mut rows) = (vec![text("libvirt/define.sh", include_str!("define.sh"))], Vec::new());
-    for node in cluster.nodes.iter().filter(|node| is_listed(cluster, node, only)) {
+    let definition = |node: &Node| {
         let vm = Vm::of(cluster, node, Some(Target::Libvirt));
-        let disks = String::from_iter(vm.disks.iter().map(|it| format!(" {}:{}", it.serial, it.size_gb)));
-        rows.push(format!("{} {} {}{disks}", node.name, vm.name, vm.size.disk_gb));
-        if only.is_none_or(|name| node.name.as_str() == name) {
-            outputs.push(text(
-                format!("libvirt/{}.xml", node.name),
-                domain(cluster, node, &vm, &unmarked(cluster, &vm)),
-            ));
-        }
-    }
-    let settings = format!(
-        "# Written by `kindling render --target libvirt`, read by define.sh.\nfolder={}\n{}",
-        quoted(&cluster.libvirt.clone().unwrap_or_default().folder),
-        table("nodes", "node, domain, GiB of the system disk, SERIAL:GIB of each data disk", rows)
-    );
-    outputs.push(text("libvirt/settings", settings));
-    outputs
+        text(format!("libvirt/{}.xml", node.name), domain(cluster, node, &vm, &unmarked(cluster, &vm)))
+    };
+    let nodes = cluster.nodes.iter().filter(|node| gets_seed(cluster, node, only));
+    [text("libvirt/define.sh", include_str!("define.sh"))].into_iter().chain(nodes.map(definition)).collect()
 }
 
 /// `kind` is `network` or `bridge`.

@@ -6,6 +6,7 @@ mod proxmox;
 mod shared;
 mod vm;
 mod vsphere;
+mod wrapper;
 
 use super::seed::Seed;
 use super::{Output, RenderError};
@@ -14,6 +15,7 @@ use crate::project::secrets::Secrets;
 pub use inventory::inventory;
 pub use vm::{Nic, Target, Vm as VmSpec, VmDisk};
 pub use vsphere::guestinfo;
+pub use wrapper::{Origin, settings};
 
 /// Renders the hypervisor's files, and passes each to `consume`. With `only`, the settings and the script still cover all
 /// nodes, unless the cluster is adopted.

@@ -7,16 +7,13 @@ use std::fmt::Write as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::shared::{is_listed, table, text};
-use super::vm::{Target, Vm};
+use super::shared::text;
 use crate::console;
-use crate::project::cluster_file::placement::Size;
 use crate::project::cluster_file::{Cluster, Node};
 use crate::project::secrets::Secrets;
 use crate::project::seeds::seed::Seed;
 use crate::project::seeds::{self, Output, RenderError};
 use model::role::manifest::gzip;
-use model::text::shell::quoted;
 
 /// The largest message that open-vm-tools accepts (GUESTMSG_MAX_IN_SIZE), minus its command and key.
 const MAX_VALUE_BYTES: usize = 64 * 1024 - 128;
@@ -28,13 +25,8 @@ pub fn for_each_output(
     mut consume: impl FnMut(Output) -> Result<(), RenderError>,
 ) -> Result<(), RenderError> {
     consume(text("vsphere/deploy.sh", include_str!("deploy.sh")))?;
-    let mut vms = Vec::new();
-    for node in cluster.nodes.iter().filter(|node| is_listed(cluster, node, only)) {
+    for node in cluster.nodes.iter().filter(|node| seeds::gets_seed(cluster, node, only)) {
         let (seed, lacks_manifests) = fitting_seed(cluster, secrets, node)?;
-        vms.push((node, Vm::of(cluster, node, Some(Target::Vsphere)), seed.instance_id.clone()));
-        if only.is_some_and(|name| node.name.as_str() != name) {
-            continue;
-        }
         if lacks_manifests {
             console::warn(format!(
                 "the manifests do not fit into the guestinfo of {0}; after that node has booted, run `kindling apply --direct {0}`",
@@ -45,7 +37,7 @@ pub fn for_each_output(
             consume(text(format!("vsphere/{}/{key}", node.name), value))?;
         }
     }
-    consume(text("vsphere/settings", settings(cluster, &vms)))
+    Ok(())
 }
 
 /// Returns the guestinfo keys that carry the seed, with their values.
@@ -93,45 +85,4 @@ fn metadata(seed: &Seed) -> String {
         writeln!(text, "  {line}").expect("writing to a String cannot fail");
     }
     text
-}
-
-/// The settings that `deploy.sh` reads, without secrets. Each VM comes with the instance ID of its seed.
-fn settings(cluster: &Cluster, vms: &[(&Node, Vm, String)]) -> String {
-    let mut text = String::from("# Written by `kindling render --target vsphere`, read by deploy.sh.\n");
-    let placement = cluster.vsphere.clone().unwrap_or_default();
-    let mut line = |key: &str, value: &str| {
-        writeln!(text, "{key}={value}").expect("writing to a String cannot fail");
-    };
-    line("cluster", &quoted(cluster.name.as_str()));
-    for (variable, value) in [
-        ("GOVC_DATACENTER", &placement.datacenter),
-        ("GOVC_DATASTORE", &placement.datastore),
-        ("GOVC_FOLDER", &placement.folder),
-        ("GOVC_RESOURCE_POOL", &placement.resource_pool),
-        ("GOVC_NETWORK", &placement.network),
-    ] {
-        if let Some(value) = value {
-            line(&format!("export {variable}"), &quoted(value));
-        }
-    }
-    let (mut nodes, mut nics, mut disks) = (Vec::new(), Vec::new(), Vec::new());
-    for (Node { name: node, .. }, vm, instance) in vms {
-        let Size { cpus, memory_mb, disk_gb } = vm.size;
-        nodes.push(format!("{node} {} {instance} {cpus} {memory_mb} {disk_gb}", vm.name));
-        nics.extend(vm.nics.iter().map(|it| {
-            format!("{node} {} {}", it.mac, it.link.as_deref().unwrap_or_default()).trim_end().into()
-        }));
-        disks.extend(
-            vm.disks.iter().map(|it| format!("{node} {} {} {}", it.serial, it.size_gb, it.vsphere_uuid)),
-        );
-    }
-    let groups = cluster
-        .nodes
-        .iter()
-        .map(|node| Vm::of(cluster, node, None))
-        .filter_map(|vm| Some(format!("{} {}", vm.anti_affinity_group?, vm.name)));
-    text + &table("nodes", "node, VM, instance-id, vCPUs, MiB of memory, GiB of the system disk", nodes)
-        + &table("nics", "node, MAC address, optional port group", nics)
-        + &table("disks", "node, serial number, GiB, UUID", disks)
-        + &table("groups", "anti-affinity rule, VM", groups)
 }
