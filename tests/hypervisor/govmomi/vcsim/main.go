@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"os"
 	"os/signal"
+	"strconv"
 	"syscall"
 
 	"github.com/vmware/govmomi/simulator"
@@ -47,6 +48,13 @@ func main() {
 				MethodName: method, ObjectType: "*", ObjectName: "*", Probability: 1, Enabled: true,
 				FaultType: simulator.FaultTypeNoPermission, Message: "Permission to perform this operation was denied.",
 			})
+		}
+	})
+	// /role?id=-2 gives the user that role on every object. The simulator reports roles, but enforces none.
+	service.HandleFunc("/role", func(_ http.ResponseWriter, request *http.Request) {
+		id, _ := strconv.Atoi(request.URL.Query().Get("id"))
+		for _, entity := range model.Map().All("") {
+			entity.Entity().EffectiveRole = []int32{int32(id)}
 		}
 	})
 	server := service.NewServer()
