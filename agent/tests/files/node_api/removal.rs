@@ -1,9 +1,15 @@
-//! `kindling node remove` and `kindling node reset` keep a node that has the only copy of a volume.
+//! `kindling node remove`, `reset` and `replace` keep a node that has the only copy of a volume.
+
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use super::{Site, kubernetes};
 use host::server::Response;
+use workstation::client::kubernetes::{connect, owner_kubeconfig};
+use workstation::client::node_api::Runner;
+use workstation::lifecycle::Drain;
+use workstation::lifecycle::replace::Departure;
 
 const REFUSAL: &str = "node2 has the only copy of PersistentVolume pv-1 (claim shop/db, /srv)";
 
@@ -89,4 +95,74 @@ fn volumes_of_another_cluster_prove_nothing() {
     other.nodes.iter_mut().for_each(|node| node.name = format!("other-{}", node.name).parse().unwrap());
     kubernetes::serve_with(&other, &site.secrets.ca, |_| true, |_| Some(Response::ok(r#"{"items":[]}"#)));
     site.expect("node remove node1 --yes", 1, "has no node of the cluster file");
+}
+
+#[test]
+fn removal_needs_no_hypervisor_unless_it_must_delete_data() {
+    let Some(site) = Site::with_nodes(&["master1", "node1"]) else { return };
+    serve_volume(&site);
+    let path = site.directory.path("cluster.toml");
+    std::fs::write(&path, std::fs::read_to_string(&path).unwrap() + "\n[vsphere]\n").unwrap();
+    let remove = |flags: &str| {
+        let mut command = site.command(&format!("node remove node1 --yes{flags}"));
+        let output = command.env("PATH", &site.directory.0).output().unwrap();
+        (output.status.code(), String::from_utf8(output.stderr).unwrap())
+    };
+    assert_eq!((remove(" --delete-data").0, site.take_performed()), (Some(78), Vec::new()));
+    let (code, errors) = remove("");
+    assert!(code == Some(0) && errors.contains("the VMs will not be deleted"), "{errors}");
+    assert!(site.take_performed().contains(&"node1 reset".into()));
+}
+
+/// Runs the cluster's part of `kindling node replace`. Returns the operations, or the refusal.
+fn depart(site: &Site, node: &str, edit: impl FnOnce(&mut Departure<'_>)) -> Result<String, String> {
+    let connect = || connect(&owner_kubeconfig(&site.cluster, &site.secrets).unwrap(), None);
+    let mut departure = Departure {
+        drain: Drain { is_skipped: false, timeout: Duration::from_secs(60) },
+        force: false,
+        abandons_volumes: false,
+        kept_mounts: Vec::new(),
+        is_on: Some(true),
+        connect: &connect,
+    };
+    edit(&mut departure);
+    let fleet = site.fleet("seeds/admin.pem");
+    let result = departure.run(&Runner::new(&fleet, false, false), site.cluster.node(node).unwrap());
+    let performed = site.take_performed().join(", ");
+    // Only a node that shuts down has been touched.
+    assert_eq!(result == Ok(true), !performed.is_empty(), "{performed}");
+    result.map(|_| performed).map_err(|it| it.cause)
+}
+
+#[test]
+fn replacement_gives_up_only_the_volumes_outside_the_data_disks() {
+    let Some(site) = Site::with_nodes(&["master1", "node2"]) else { return };
+    serve_volume(&site);
+    let drained = Ok("master1 drain, node2 reset, master1 delete-node, node2 shutdown".into());
+    assert!(
+        depart(&site, "node2", |it| it.kept_mounts.push("/var/mnt/data".into()))
+            .unwrap_err()
+            .contains(REFUSAL)
+    );
+    assert_eq!(depart(&site, "node2", |it| it.kept_mounts.push("/srv".into())), drained);
+    assert_eq!(depart(&site, "node2", |it| it.abandons_volumes = true), drained);
+}
+
+#[test]
+fn replacement_cuts_the_power_only_of_a_node_that_is_dead_or_given_up() {
+    let Some(site) = Site::with_nodes(&["master1", "node1", "ha1"]) else { return };
+    serve_volume(&site);
+    assert!(depart(&site, "node3", |_| {}).unwrap_err().starts_with("the Node is Ready"));
+    assert_eq!(depart(&site, "node3", |it| it.is_on = Some(false)), Ok(String::new()));
+    assert_eq!(depart(&site, "node3", |it| it.drain.is_skipped = true), Ok(String::new()));
+    assert_eq!(depart(&site, "ha2", |_| {}), Ok(String::new()));
+    for is_on in [None, Some(false)] {
+        assert!(
+            depart(&site, "node1", |it| it.is_on = is_on)
+                .unwrap_err()
+                .contains("not in a VM that Kindling owns")
+        );
+    }
+    assert!(depart(&site, "ha1", |_| {}).unwrap_err().contains("the only load-balancer node that is ready"));
+    assert_eq!(depart(&site, "ha1", |it| it.force = true), Ok("ha1 reset, ha1 shutdown".into()));
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use time::OffsetDateTime;
 
 use crate::client::connector;
+use crate::client::kubernetes::owner_kubeconfig;
 use crate::client::kubernetes::token::{self, ApiAccess, Created, TokenError};
 use crate::client::node_api::{Fleet, etcd};
 use crate::commands::flags::ClusterAccess;
@@ -16,13 +17,12 @@ use crate::project::batch::Batch;
 use crate::project::cluster_file::{Cluster, Node};
 use crate::project::directory::Lock;
 use crate::project::directory::seen::Seen;
-use crate::project::secrets::kubeconfig::kubeconfig;
 use crate::project::secrets::sealed::SecretsFile;
 use crate::project::secrets::{Expired, Secrets};
 use crate::project::seeds::hypervisor::{self, Target};
 use crate::project::seeds::seed::Seed;
 use crate::project::seeds::{self, existing, node_api};
-use host::api::kubeconfig::{Kubeconfig, KubeconfigError};
+use host::api::kubeconfig::Kubeconfig;
 use host::poll::Poller;
 use model::error::{CliError, Diagnostic};
 use model::role::types::RoleName;
@@ -78,14 +78,13 @@ impl<'a> SeedSource<'a> {
         Ok(Self { access, cluster, console, fleet, secrets, secrets_file, target, api })
     }
 
-    /// Returns the kubeconfig on the command line, or the cluster directory's, or the one that would be written there.
+    /// Returns the kubeconfig on the command line, or the cluster directory's, or a new one.
     pub fn kubeconfig(&self) -> Result<Kubeconfig, CliError> {
         let path = self.access.file.directory().kubeconfig();
         if self.access.kubeconfig.is_some() || path.exists() {
             return Ok(self.access.load()?.0);
         }
-        let parsed = Kubeconfig::parse(kubeconfig(self.cluster, self.secrets).expose());
-        Ok(parsed.map_err(|source| KubeconfigError::Invalid { path, source })?)
+        Ok(owner_kubeconfig(self.cluster, self.secrets)?)
     }
 
     /// Fails if another cluster responds at the endpoint.
