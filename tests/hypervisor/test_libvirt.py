@@ -1,4 +1,4 @@
-"""The libvirt driver against two real libvirtd processes, over qemu+ssh. The domains start with an empty disk."""
+"""The libvirt driver against two real libvirtd processes, also over qemu+ssh. The domains start with an empty disk."""
 
 import itertools
 import json
@@ -13,7 +13,7 @@ from commands import eventually, run
 from project import DISK, Recorder, node
 
 VIRSH = shutil.which("virsh")
-FOLDER = "/var/lib/libvirt/a b"
+FOLDER = "/var/lib/libvirt/it's a&b"
 TABLE = f'libvirt.folder = "{FOLDER}"\nlibvirt.bridge = "br0"\nlibvirt.emulate = true\nlibvirt.memory_mb = 2048\n'
 HOSTS = 'libvirt.hosts = { kvm1 = "qemu+ssh://kvm1/system", kvm2 = "qemu+ssh://kvm2/system" }\n'
 ONE = TABLE + node("cp1", 11, DISK)
@@ -55,9 +55,10 @@ LogLevel ERROR
 
 class Host:
     def __init__(self, name, directory, port):
-        self.uri = f"qemu+ssh://{name}/system"
         with open(directory / f"{name}.log", "w") as log:
             self.process = subprocess.Popen(["unshare", "--mount", "bash", "-ec", HOST, "-", directory, str(port)], stderr=log)
+        # A login over SSH takes a second, so most tests use this process's socket.
+        self.uri = f"qemu+unix:///system?socket=/proc/{self.process.pid}/root/run/libvirt/libvirt-sock"
         self.folder = Path(f"/proc/{self.process.pid}/root{FOLDER}")
 
     def __call__(self, *words, **options):
@@ -125,7 +126,8 @@ def prod(new_project, tmp_path):
     return new_project("prod", ONE, tmp_path / "kindling.qcow2")
 
 
-def test_deploy_creates_a_complete_domain_once_and_destroy_keeps_the_data(host, prod, recorder):
+def test_deploy_creates_a_complete_domain_once_and_destroy_keeps_the_data(host, prod, recorder, monkeypatch):
+    monkeypatch.setenv("LIBVIRT_DEFAULT_URI", "qemu+ssh://kvm1/system")
     prod.write(TABLE + node("cp1", 11, DISK, 'cpus = 3, disk_gb = 30, cards = [{ link = "br0", mtu = 1400 }]'))
     assert [it["action"] for it in prod.plan()["vms"]] == ["create"]
     assert recorder.changes() == 0

@@ -313,6 +313,8 @@ def test_listing_needs_no_call_for_each_vm(vcenter, prod):
     [
         ("GOVC_URL", "", "set GOVC_URL"),
         ("GOVC_URL", "https://127.0.0.1:1/sdk", "check GOVC_URL"),
+        ("GOVC_URL", "https://user:can ary%@127.0.0.1:1/sdk", "check GOVC_URL"),
+        ("GOVC_URL", "https://127.0.0.1:1/canary@127.0.0.1", "check GOVC_URL"),
         ("GOVC_PASSWORD", "canary", "check GOVC_USERNAME"),
         ("GOVC_INSECURE", "0", "GOVC_TLS_CA_CERTS"),
     ],

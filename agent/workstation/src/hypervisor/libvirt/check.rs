@@ -128,7 +128,7 @@ impl Libvirt<'_> {
             return Ok([problems, pool.inactive(virsh).into_problems()].concat());
         }
         let is_replaced = |new: &NewVm<'_>| {
-            let old = change.destroy.iter().chain(&new.existing).filter(|it| it.host == virsh.name);
+            let old = change.destroy.iter().chain(&new.existing);
             old.filter_map(|it| it.mark.as_ref()).any(|it| it.node == new.node.name.as_str())
         };
         let added = Vec::from_iter(vms.iter().filter(|it| !is_replaced(it)));

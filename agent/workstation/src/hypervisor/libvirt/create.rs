@@ -33,9 +33,7 @@ impl Libvirt<'_> {
             if let Some(problem) = leftover(virsh, pool, new) {
                 return Err(Failed(problem));
             }
-            let size = format!("{}G", new.spec.size.disk_gb);
-            let overlay = ["--format", "qcow2", "--backing-vol", base, "--backing-vol-format", "qcow2"];
-            let mut commands = vec![pool.create(&system_disk, &size, &overlay)];
+            let mut commands = Vec::new();
             let storage = Storage {
                 identity: domain::identity(&mark),
                 system_disk: pool.path(&system_disk),
@@ -44,6 +42,10 @@ impl Libvirt<'_> {
             };
             let xml = domain_xml(self.cluster, new.node, &new.spec, &storage);
             virsh.run(&["define --validate /dev/stdin".into()], xml.as_bytes(), CHANGE_TIMEOUT)?;
+            let overlay = pool.overlay(&system_disk, new.spec.size.disk_gb, base);
+            let create = [command("vol-create", &[&pool.name, "/dev/stdin"])];
+            let _lock = virsh.lock_storage();
+            virsh.run(&create, overlay.as_bytes(), CHANGE_TIMEOUT)?;
             upload_seed(virsh, pool, &seed_file, seed, commands)
         })?;
         let vm = virsh.domain(&mark.uuid)?.0.vm;
@@ -56,7 +58,10 @@ impl Libvirt<'_> {
         let virsh = self.host_of(&domain.vm);
         if let Some(path) = domain.seed_path() {
             let (directory, file) = split(&path);
-            virsh.with_pool(directory, |pool| upload_seed(virsh, pool, file, seed, Vec::new()))?;
+            virsh.with_pool(directory, |pool| {
+                let _lock = virsh.lock_storage();
+                upload_seed(virsh, pool, file, seed, Vec::new())
+            })?;
         }
         Ok(domain.vm)
     }

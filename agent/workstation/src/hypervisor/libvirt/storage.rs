@@ -39,6 +39,11 @@ pub fn parse_script_disk<'f>(file: &'f str, cluster_name: &str) -> Option<(&'f s
     file.strip_prefix(cluster_name)?.strip_prefix('-')?.strip_suffix(".qcow2")?.split_once('_')
 }
 
+/// Parses the output of `vol-list`. Kindling's volumes have no space in their names.
+fn volume_names(table: &str) -> Vec<String> {
+    table.lines().filter_map(|it| it.split_whitespace().next()).map(str::to_owned).collect()
+}
+
 impl Pool {
     pub fn has(&self, volume: &str) -> bool {
         self.volumes.iter().any(|it| it == volume)
@@ -51,6 +56,15 @@ impl Pool {
     /// libvirt gives a new volume the mode 0600, and never overwrites an existing one.
     pub fn create(&self, volume: &str, size: &str, options: &[&str]) -> String {
         command("vol-create-as", &[&[self.name.as_str(), volume, size], options].concat())
+    }
+
+    /// Returns the XML of a new qcow2 overlay. `vol-create-as` does not escape the path of the base.
+    pub fn overlay(&self, volume: &str, gib: u32, base: &str) -> String {
+        format!(
+            "<volume><name>{volume}</name><capacity unit='GiB'>{gib}</capacity><target><format type='qcow2'/></target>\
+             <backingStore><path>{}</path><format type='qcow2'/></backingStore></volume>",
+            escaped(&self.path(base))
+        )
     }
 
     pub fn on_volume(&self, verb: &str, volume: &str, arguments: &[&str]) -> String {
@@ -97,15 +111,13 @@ impl Virsh {
         let (descriptions, volumes) = outputs.split_at(active.len() + inactive.len());
         let pool = |(index, description): (usize, &String)| {
             let xml = self.xml(description)?;
-            // Kindling's volumes have no space in their names.
-            let rows = volumes.get(index).into_iter().flat_map(|it| it.lines());
             Ok(Pool {
                 name: xml.text_of("name").into(),
                 directory: xml.text_of("target/path").trim_end_matches('/').into(),
                 is_active: index < active.len(),
                 is_shared: xml.attribute("type") == Some("netfs"),
                 free_bytes: xml.text_of("available").parse().unwrap_or_default(),
-                volumes: rows.filter_map(|it| it.split_whitespace().next()).map(str::to_owned).collect(),
+                volumes: volumes.get(index).map(|it| volume_names(it)).unwrap_or_default(),
             })
         };
         descriptions.iter().enumerate().map(pool).collect()
@@ -113,26 +125,28 @@ impl Virsh {
 
     /// Like [`Self::pools`], but libvirt first looks for files in `directory` that were created or deleted without it.
     pub fn refreshed_pools(&self, directory: &str) -> Result<Vec<Pool>> {
-        let pools = self.pools()?;
-        let Some(pool) = pools.iter().find(|it| it.is_active && it.directory == directory) else {
-            return Ok(pools);
-        };
-        match self.change(&[command("pool-refresh", &[&pool.name])]) {
-            Ok(()) => self.pools(),
-            // libvirt refuses while another client creates a volume.
-            Err(error) if error.to_string().contains("asynchronous jobs") => Ok(pools),
-            Err(error) => Err(error),
+        let mut pools = self.pools()?;
+        if let Some(pool) = pools.iter_mut().find(|it| it.is_active && it.directory == directory) {
+            match self.query(&["pool-refresh", "vol-list"].map(|verb| command(verb, &[&pool.name]))) {
+                Ok(outputs) => pool.volumes = volume_names(&outputs[1]),
+                // libvirt refuses while another client creates a volume.
+                Err(error) if error.to_string().contains("asynchronous jobs") => {}
+                Err(error) => return Err(error),
+            }
         }
+        Ok(pools)
     }
 
     /// Runs `work` on the directory's pool, and defines that pool if there is none. libvirt allows only one.
     pub fn with_pool<T>(&self, directory: &str, work: impl FnOnce(&Pool) -> Result<T>) -> Result<T> {
-        let _lock = self.storage_lock.lock().expect("no holder panics");
         let find = || Ok(self.pools()?.into_iter().find(|it| it.directory == directory));
         let pool = match find()? {
             Some(pool) => pool,
             None => {
-                self.define_pool(directory)?;
+                let _lock = self.lock_storage();
+                if find()?.is_none() {
+                    self.define_pool(directory)?;
+                }
                 find()?.ok_or_else(|| self.unexpected())?
             }
         };

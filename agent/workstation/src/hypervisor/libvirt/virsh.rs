@@ -1,7 +1,7 @@
 //! The connection to one libvirt host.
 
 use std::process::Command;
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use super::xml::Element;
@@ -20,8 +20,7 @@ pub struct Virsh {
     /// The host's name in the cluster file, or `None` for virsh's default connection.
     pub name: Option<String>,
     uri: Option<String>,
-    /// libvirt refreshes a pool after each upload, and that can hide a volume that another call is creating.
-    pub storage_lock: Mutex<()>,
+    storage_lock: Mutex<()>,
 }
 
 /// Returns one command of a batch.
@@ -41,6 +40,11 @@ pub fn check_installed() -> Result<()> {
 impl Virsh {
     pub fn new(name: Option<String>, uri: Option<String>) -> Self {
         Self { name, uri, storage_lock: Mutex::new(()) }
+    }
+
+    /// libvirt refreshes a pool after each upload, which must not coincide with the creation of another volume.
+    pub fn lock_storage(&self) -> MutexGuard<'_, ()> {
+        self.storage_lock.lock().expect("no holder panics")
     }
 
     /// The host, for messages.

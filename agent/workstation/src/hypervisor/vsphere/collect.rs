@@ -1,6 +1,6 @@
 //! Reads properties of many objects with one call of `govc object.collect`.
 //!
-//! The call replays a property filter (`-R`). Without one, govc hangs on an empty folder, or with `-wait` takes a slow
+//! The call replays a property filter (`-R`). Without one, govc hangs on an empty VM folder, or with `-wait` takes a slow
 //! response for an empty one. A filter always matches its roots, so vCenter always responds.
 
 use std::collections::BTreeMap;

@@ -119,13 +119,11 @@ fn check_version() -> Result<()> {
     }
 }
 
-/// govc quotes a URL that it cannot parse, and the URL may contain the password.
+/// govc takes a password with a slash for part of the path, and then quotes it.
 fn without_login(message: &str, url: &str) -> String {
-    let has_login = url.contains('@');
-    if has_login && message.contains("parse \"") {
-        "GOVC_URL is not a valid URL".into()
-    } else {
-        message.into()
+    match url.split_once("://").map_or(url, |(_, rest)| rest).rsplit_once('@') {
+        Some((login, _)) if login.contains(':') => message.replace(login, "LOGIN"),
+        _ => message.into(),
     }
 }
 
@@ -147,7 +145,9 @@ fn remedy(error: &ToolError) -> &'static str {
         _ if has(&["/nfc/"]) => {
             "the image is uploaded to an ESXi host: check that this workstation resolves and reaches it"
         }
-        _ if has(&["dial tcp", "parse \""]) => "check GOVC_URL, and the network connection to that address",
+        _ if has(&["dial tcp", "vcenter url"]) => {
+            "check GOVC_URL, and the network connection to that address"
+        }
         _ => {
             "correct the cause, which the tasks in the vSphere Client may explain, and run the command again"
         }

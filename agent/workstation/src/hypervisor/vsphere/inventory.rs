@@ -1,4 +1,4 @@
-//! The datacenter's folders, hosts, resource pools, datastores and networks, and the placement of a node among them.
+//! The datacenter's VM folders, hosts, resource pools, datastores and networks, and the placement of a node among them.
 
 use super::collect::{Object, Objects, Reference, collect};
 use super::govc::{Govc, Result, unexpected, variable};
@@ -28,7 +28,7 @@ impl Inventory {
         let output = govc.query(&["object.collect", "-json", "-", "content"], "")?;
         let content = output.first().map(|it| it[0]["val"].clone()).unwrap_or_default();
         let root =
-            Reference::of(&content["rootFolder"]).ok_or_else(|| unexpected("the login", "no root folder"))?;
+            Reference::of(&content["rootFolder"]).ok_or_else(|| unexpected("the login", "no inventory"))?;
         let objects = collect(
             govc,
             std::slice::from_ref(&root),
@@ -77,7 +77,7 @@ impl Inventory {
         self.get(reference).map_or("", |it| it.text("name"))
     }
 
-    /// Returns the object and its ancestors, with the root folder last.
+    /// Returns the object and its ancestors, with the inventory's root last.
     fn ancestors(&self, reference: &Reference) -> impl Iterator<Item = Reference> + use<'_> {
         std::iter::successors(Some(reference.clone()), |it| self.get(it)?.reference("parent"))
     }
@@ -93,15 +93,20 @@ impl Inventory {
         of_kind.filter(|it| self.ancestors(it).any(|ancestor| ancestor == self.datacenter))
     }
 
-    /// Returns the only object with this name or path. `key` is the setting in `[vsphere]`.
-    fn find(&self, kinds: &[&str], name: Option<&str>, key: &str) -> std::result::Result<Reference, Problem> {
-        let pattern = name.unwrap_or(if key == "resource_pool" { "Resources" } else { "*" });
+    /// Returns the only object with this name or path. `what` is the kind of object, in the words of its key.
+    fn find(
+        &self,
+        kinds: &[&str],
+        name: Option<&str>,
+        what: &str,
+    ) -> std::result::Result<Reference, Problem> {
+        let pattern = name.unwrap_or(if what == "resource pool" { "Resources" } else { "*" });
         let is_match = |it: &&Reference| it.to_string() == pattern || matches(pattern, &self.path(it));
         let found = Vec::from_iter(self.all(kinds).filter(is_match));
         if let [only] = found[..] {
             return Ok(only.clone());
         }
-        let what = key.replace('_', " ");
+        let key = what.trim_start_matches("VM ").replace(' ', "_");
         let cause = match (name, found.len()) {
             (Some(name), 0) => format!("the {what} {name} does not exist, or the user may not read it"),
             (Some(name), count) => format!("{count} objects match the {what} {name}"),
@@ -121,7 +126,7 @@ impl Inventory {
             self.get(&self.datacenter).and_then(|it| it.reference("vmFolder")),
         ) {
             (None, Some(root)) => Ok(root),
-            (name, _) => self.find(&["Folder"], name.as_deref(), "folder"),
+            (name, _) => self.find(&["Folder"], name.as_deref(), "VM folder"),
         }
     }
 
@@ -147,7 +152,7 @@ impl Inventory {
         let name =
             node.place.resource_pool.clone().or_else(|| cluster.vsphere.as_ref()?.resource_pool.clone());
         let name = name.or(variable("GOVC_RESOURCE_POOL"));
-        let pool = self.find(&["ResourcePool", "VirtualApp"], name.as_deref(), "resource_pool");
+        let pool = self.find(&["ResourcePool", "VirtualApp"], name.as_deref(), "resource pool");
         let (pool, datastore) = match (pool, self.datastore(cluster, node)) {
             (Ok(pool), Ok(datastore)) => (pool, datastore),
             (pool, datastore) => return Err(pool.err().into_iter().chain(datastore.err()).collect()),

@@ -97,7 +97,7 @@ pub fn read(govc: &Govc, vms: &[Reference]) -> Result<Vec<Machine>> {
     Ok(machines(&objects))
 }
 
-/// Returns the VM or template with this name in the folder.
+/// Returns the VM or template with this name in the VM folder.
 pub fn find(govc: &Govc, folder: &Reference, name: &str) -> Result<Option<Reference>> {
     let properties = [("Folder", &["name"][..]), ("VirtualMachine", &["name", "parent"])];
     let objects = collect(govc, std::slice::from_ref(folder), &[("Folder", "childEntity")], &properties)?;

@@ -27,7 +27,7 @@ use session::disconnected;
 
 impl Hypervisor for Vsphere<'_> {
     fn list(&self) -> Result<Listing> {
-        // A marked VM counts in every folder. Names conflict only within one.
+        // A marked VM counts in every VM folder. Names conflict only within one.
         let (folder, prefix) = (self.inventory.folder(self.cluster).ok(), format!("{}-", self.cluster.name));
         let is_listed = |it: &Machine| !it.is_template && (it.vm.mark.is_some() || it.folder == folder);
         let (mut machines, others): (Vec<_>, Vec<_>) =

@@ -2,8 +2,6 @@
 //!
 //! Only the hypervisor's driver reads these keys. They reach no role file.
 
-use std::collections::BTreeMap;
-
 use schemars::JsonSchema;
 
 use super::placement::{NAME, name};
@@ -44,21 +42,4 @@ impl Place {
             host: name(s, "host", "specify a name in `hosts` of [libvirt], such as kvm1"),
         }
     }
-}
-
-/// Reads `[libvirt.hosts]`.
-pub(super) fn read_hosts(mut s: Section<'_, '_>) -> BTreeMap<String, String> {
-    const REMEDY: &str = "specify a connection URI without a password, such as qemu+ssh://root@kvm1/system";
-    let mut hosts = BTreeMap::new();
-    for host in s.keys() {
-        let Some(uri) = name(&mut s, &host, REMEDY) else { continue };
-        let authority = uri.split_once("://").and_then(|(_, rest)| rest.split('/').next());
-        if !uri.starts_with("qemu") || authority.is_none() {
-            s.error(&host, "the value is not a URI of libvirt's QEMU driver", REMEDY);
-        } else if authority.and_then(|it| it.rsplit_once('@')).is_some_and(|(user, _)| user.contains(':')) {
-            s.error(&host, "the URI contains a password, which the process list would show", REMEDY);
-        }
-        hosts.insert(host, uri);
-    }
-    hosts
 }

@@ -6,7 +6,6 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 
-use super::place::read_hosts;
 use model::text::input::Section;
 
 /// The size of each VM.
@@ -265,6 +264,23 @@ pub fn read_libvirt(mut s: Section<'_, '_>) -> Libvirt {
         folder: folder.map_or(default.folder, |folder| folder.trim_end_matches('/').to_owned()),
         size,
     }
+}
+
+/// Reads `[libvirt.hosts]`.
+fn read_hosts(mut s: Section<'_, '_>) -> BTreeMap<String, String> {
+    const REMEDY: &str = "specify a connection URI without a password, such as qemu+ssh://root@kvm1/system";
+    let mut hosts = BTreeMap::new();
+    for host in s.keys() {
+        let Some(uri) = name(&mut s, &host, REMEDY) else { continue };
+        let authority = uri.split_once("://").and_then(|(_, rest)| rest.split('/').next());
+        if !uri.starts_with("qemu") || authority.is_none() {
+            s.error(&host, "the value is not a URI of libvirt's QEMU driver", REMEDY);
+        } else if authority.and_then(|it| it.rsplit_once('@')).is_some_and(|(user, _)| user.contains(':')) {
+            s.error(&host, "the URI contains a password, which the process list would show", REMEDY);
+        }
+        hosts.insert(host, uri);
+    }
+    hosts
 }
 
 /// Reads a name, which must not be empty or have leading or trailing whitespace.
