@@ -1,15 +1,24 @@
 //! Compares the nodes that get a VM with the members of the running cluster.
 
+use std::sync::Once;
+use std::time::Duration;
+
 use super::seeds::SeedSource;
 use crate::client::diff::Comparer;
 use crate::client::kubernetes::{self, refused};
 use crate::client::node_api::reports;
 use crate::client::node_api::results::successes;
+use crate::console;
 use crate::hypervisor::Problem;
 use crate::project::cluster_file::Node;
 use crate::project::seeds::role_file;
+use host::api::objects::Node as KubeNode;
 use host::api::read::Reader;
+use host::poll::Poller;
 use model::error::CliError;
+
+/// The Node of a VM that has just been deleted stays Ready for the controller manager's grace period, by default 50 s.
+const NOT_READY_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// Refuses each of the `created` nodes that is running already. Returns whether the other nodes do not know one of them.
 pub fn check(
@@ -22,15 +31,30 @@ pub fn check(
     }
     // A load balancer can be created while the API is down. The other roles have been refused for lack of a token.
     let config = source.kubeconfig()?;
-    let live =
-        kubernetes::connect(&config, Some(source.cluster)).and_then(|it| it.nodes().map_err(refused)).ok();
     let reports = source.fleet.as_ref().map(|it| reports::collect(it, created)).unwrap_or_default();
+    let responds = |node: &Node| successes(&reports).any(|(it, _)| it.name == node.name);
+    let (poller, notice) = (Poller::new(NOT_READY_TIMEOUT, Duration::from_secs(2)), Once::new());
+    let is_ready = |live: Option<&[KubeNode]>, node: &Node| {
+        live.into_iter().flatten().any(|it| it.name() == node.name.as_str() && it.is_ready())
+    };
+    let live = loop {
+        let kube = kubernetes::connect(&config, Some(source.cluster));
+        let live = kube.and_then(|it| it.nodes().map_err(refused)).ok();
+        let Some(node) = created.iter().find(|it| is_ready(live.as_deref(), it) && !responds(it)) else {
+            break live;
+        };
+        notice.call_once(|| {
+            console::note(format!("{} has no VM; waiting until its Node is not Ready", node.name))
+        });
+        if !poller.again() {
+            break live;
+        }
+    };
     for node in created {
-        let is_ready = live.iter().flatten().any(|it| it.name() == node.name.as_str() && it.is_ready());
-        if is_ready || successes(&reports).any(|(it, _)| it.name == node.name) {
+        if is_ready(live.as_deref(), node) || responds(node) {
             refusals.push(Problem::new(
                 format!("{} is running, but not in a VM that Kindling owns", node.name),
-                "if its machine has just stopped, retry in a minute. If the node runs elsewhere, pass the names of the nodes to deploy",
+                "if the node runs elsewhere, pass the names of the nodes to deploy",
             ));
         }
     }
