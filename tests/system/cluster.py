@@ -3,6 +3,7 @@
 import hashlib
 import re
 import shutil
+import subprocess
 import tomllib
 from dataclasses import dataclass
 from pathlib import Path
@@ -38,6 +39,11 @@ class Node:
         # which only the child of `timeout` is in the node's PID namespace.
         enter = ["nsenter", "--target", self._init_pid(), "--mount", "--uts", "--ipc", "--net", "--pid", "--no-fork"]
         return run(*enter, "timeout", "--foreground", "30m", *command, **options)
+
+    def is_on(self):
+        """Whether an nspawn container is starting or running."""
+        pattern = f"--machine=kindling-{self.cluster.id}-{self.name} "
+        return subprocess.run(["pgrep", "--full", "--", pattern], capture_output=True, timeout=60).returncode == 0
 
     def _init_pid(self):
         groups = [*Path("/sys/fs/cgroup").glob(f"kindling-{self.cluster.id}-{self.name}")]

@@ -2,87 +2,110 @@
 
 import pytest
 from commands import eventually
-from vcenter import guestinfo, simulated
-from workloads import is_ready, pod, pod_spec
+from vcenter import data_disks, guestinfo, simulated
+from workloads import is_ready, local_volume, writer
 
 WAIT = ["--yes", "--timeout", "10m"]
+SMALL = ["cp1", "cp2", "cp3", "worker-1"]
 
 
-def writer(name, directory):
-    mount = {"volumeMounts": [{"name": "data", "mountPath": "/data"}]}
-    volumes = [{"name": "data", "hostPath": {"path": directory, "type": "DirectoryOrCreate"}}]
-    return pod(name, pod_spec("touch /data/file; sleep 86400", mount, volumes=volumes))
-
-
-def data_disks(vm):
-    files = [device.get("backing", {}).get("fileName", "") for device in vm["config"]["hardware"]["device"]]
-    return [file for file in files if "data1" in file]
-
-
-def assert_deployed(vcenter, *nodes):
+def assert_deployed(vcenter, nodes):
     vms = vcenter.vms()
     assert sorted(vms) == [f"prod-{node}" for node in nodes]
     assert {guestinfo(vm, "userdata") for vm in vms.values()} == {"---"}
+    assert [node["metadata"]["name"] for node in vcenter.kubectl.items("nodes") if is_ready(node)] == nodes
     vcenter.kindling("status")
     return vms
 
 
-def replace(vcenter, node, *nodes):
+def replace(vcenter, node):
+    """Returns the steps that the plan has listed."""
     before = vcenter.vms()[f"prod-{node}"]
     plan, *_, result = vcenter.kindling.json_lines("node", "replace", node, *WAIT)
-    after = assert_deployed(vcenter, *nodes)[f"prod-{node}"]
+    after = assert_deployed(vcenter, SMALL)[f"prod-{node}"]
     assert result["state"] == "done"
     assert after["config"]["instanceUuid"] != before["config"]["instanceUuid"]
     assert data_disks(after) == data_disks(before)
     return "\n".join(plan["messages"])
 
 
-@pytest.mark.topology("vsphere")
+def deploy(vcenter):
+    vcenter.kindling.edit("count = 2", "count = 1")
+    vcenter.kindling("deploy", exit=2)
+    assert vcenter.vms() == {}
+    vcenter.kindling("deploy", *WAIT)
+    assert_deployed(vcenter, SMALL)
+    assert vcenter.kindling.json_lines("deploy")[-1]["state"] == "unchanged"
+
+
+def grow_and_shrink_the_pool(vcenter):
+    kindling = vcenter.kindling
+    kindling.edit("count = 1", "count = 2")
+    assert [vm["node"] for vm in kindling.json_lines("deploy", "--dry-run")[0]["vms"] if vm["action"] == "create"] == ["worker-2"]
+    kindling("deploy", *WAIT)
+    assert_deployed(vcenter, [*SMALL, "worker-2"])
+    kindling("apply", "--dry-run")
+
+    # The rendered script creates a VM again, straight after its deletion, while its Node is still Ready.
+    kindling("render", "--target", "vsphere", "--node", "worker-2")
+    vcenter.govc("vm.destroy", "prod-worker-2")
+    eventually(lambda: kindling("node", "status", "worker-2", exit=1))
+    vcenter.run(kindling.directory / "seeds/vsphere/deploy.sh")
+    kindling("deploy", *WAIT)
+    assert_deployed(vcenter, [*SMALL, "worker-2"])
+
+    # Without a login, the node only leaves the cluster. A repeat with a login deletes its VM.
+    assert "will not be deleted" in vcenter.kindling_without_login("node", "remove", "worker-2", "--yes").stderr
+    eventually(lambda: vcenter.vms()["prod-worker-2"]["runtime"]["powerState"] == "poweredOff")
+    kindling("node", "remove", "worker-2", "--yes")
+    kindling.edit("count = 2", "count = 1")
+    kindling("apply", "--yes")
+    assert_deployed(vcenter, SMALL)
+
+
+def replace_a_worker_with_volumes(vcenter):
+    def written(pod, claim):
+        kubectl.apply(writer(pod, claim))
+        eventually(lambda: is_ready(kubectl.json("get", "pod", pod)))
+        return kubectl("exec", pod, "--", "cat", "/data/file").stdout
+
+    kubectl = vcenter.kubectl
+    kubectl("label", "namespace", "default", "pod-security.kubernetes.io/enforce=privileged")
+    kubectl.apply(*local_volume("on-data-disk", "worker-1", "/var/mnt/data"), *local_volume("on-system-disk", "worker-1", "/var/tmp"))
+    assert written("before", "on-data-disk") == "precious\n"
+    refusal = vcenter.kindling("node", "replace", "worker-1", *WAIT, exit=78).stderr
+    assert "on-system-disk" in refusal and "on-data-disk" not in refusal
+    kubectl("delete", "persistentvolumeclaim,persistentvolume", "on-system-disk")
+    assert "drain worker-1" in replace(vcenter, "worker-1")
+    assert written("after", "on-data-disk") == "precious\n" * 2
+
+
+def replace_a_dead_and_a_live_control_plane_node(vcenter):
+    vcenter.govc("vm.power", "-off", "prod-cp3")
+    eventually(lambda: vcenter.kindling("node", "status", "cp3", exit=1))
+    assert "would lose quorum" in eventually(lambda: vcenter.kindling("node", "replace", "cp2", "--dry-run", exit=78)).stderr
+    assert "drain" not in replace(vcenter, "cp3")
+    assert "drain cp1" in replace(vcenter, "cp1")
+
+
+def destroy(vcenter):
+    kindling = vcenter.kindling
+    kindling("destroy", exit=2)
+    kindling("destroy", "--confirm", "other", exit=2)
+    kindling("destroy", "--confirm", "prod")
+    assert vcenter.vms() == {}
+    kept = kindling.json_lines("destroy", "--confirm", "prod", "--delete-data")[0]["data_disks"]
+    assert sorted(disk["node"] for disk in kept) == ["worker-1", "worker-2"]
+    assert kindling.json_lines("destroy", "--dry-run")[0]["data_disks"] == []
+
+
+@pytest.mark.topology("vsphere", starts=False)
 @pytest.mark.consumes_cluster
 @pytest.mark.timeout(2400)
-def test_cluster_is_deployed_grown_replaced_shrunk_and_destroyed(cluster):
-    control_planes, everything = ["cp1", "cp2", "cp3"], ["cp1", "cp2", "cp3", "w1"]
+def test_cluster_is_deployed_resized_replaced_and_destroyed(cluster):
     with simulated(cluster) as vcenter:
-        kindling, kubectl = vcenter.kindling, cluster.kubectl
-        kindling.edit("\nw1 = ", "\n# w1 = ")
-        for name in ("admin.conf", "admin.pem"):
-            (cluster.directory / "seeds" / name).unlink()
-        kindling("deploy", exit=2)
-        assert vcenter.vms() == {}
-        kindling("deploy", *WAIT)
-        assert_deployed(vcenter, *control_planes)
-        assert kindling.json_lines("deploy")[-1]["state"] == "unchanged"
-
-        kindling.edit("\n# w1 = ", "\nw1 = ")
-        assert kindling.json_lines("deploy", "--dry-run")[0]["applies"]
-        kindling("deploy", *WAIT)
-        assert data_disks(assert_deployed(vcenter, *everything)["prod-w1"])
-        kindling("apply", "--dry-run")
-
-        kubectl("label", "namespace", "default", "pod-security.kubernetes.io/enforce=privileged")
-        kubectl.apply(writer("kept", "/var/mnt/data/db"), writer("lost", "/var/mnt/other"))
-        eventually(lambda: all(is_ready(item) for item in kubectl.items("pods")))
-        refusal = kindling("node", "replace", "w1", *WAIT, exit=78).stderr
-        assert "/var/mnt/other" in refusal and "/var/mnt/data/db" not in refusal
-        kubectl("delete", "pod", "lost")
-        assert "drain w1" in replace(vcenter, "w1", *everything)
-
-        vcenter.govc("vm.power", "-off", "prod-cp3")
-        eventually(lambda: kindling("node", "status", "cp3", exit=1))
-        assert "would lose quorum" in kindling("node", "replace", "cp2", *WAIT, exit=78).stderr
-        assert "drain" not in replace(vcenter, "cp3", *everything)
-        assert "drain cp1" in replace(vcenter, "cp1", *everything)
-
-        # Without a login, the node only leaves the cluster. A repeat with a login deletes its VM.
-        assert "will not be deleted" in cluster.kindling("node", "remove", "w1", "--yes").stderr
-        eventually(lambda: vcenter.vms()["prod-w1"]["runtime"]["powerState"] == "poweredOff")
-        kindling("node", "remove", "w1", "--yes")
-        kindling.edit("\nw1 = ", "\n# w1 = ")
-        assert_deployed(vcenter, *control_planes)
-
-        kindling("destroy", exit=2)
-        kindling("destroy", "--confirm", "other", exit=2)
-        assert len(kindling.json_lines("destroy", "--confirm", "prod")[0]["data_disks"]) == 1
-        assert vcenter.vms() == {}
-        kindling("destroy", "--confirm", "prod", "--delete-data")
-        assert kindling.json_lines("destroy", "--dry-run")[0]["data_disks"] == []
+        deploy(vcenter)
+        grow_and_shrink_the_pool(vcenter)
+        replace_a_worker_with_volumes(vcenter)
+        replace_a_dead_and_a_live_control_plane_node(vcenter)
+        destroy(vcenter)

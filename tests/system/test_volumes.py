@@ -2,27 +2,10 @@
 
 import pytest
 from commands import eventually
-from workloads import is_ready, pod, pod_spec
+from workloads import is_ready, local_volume, writer
 
 DIRECTORY = "/var/mnt/only-copy"
 VOLUME = "only-copy"
-SIZE = {"storage": "1Mi"}
-
-
-def local_volume(node):
-    on_node = {"key": "kubernetes.io/hostname", "operator": "In", "values": [node.name]}
-    common = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
-    volume = {
-        "capacity": SIZE,
-        "local": {"path": DIRECTORY},
-        "persistentVolumeReclaimPolicy": "Retain",
-        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [on_node]}]}},
-    }
-    claim = {"resources": {"requests": SIZE}, "volumeName": VOLUME}
-    return [
-        {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": VOLUME}, "spec": common | volume},
-        {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}, "spec": common | claim},
-    ]
 
 
 def refusal(cluster, *arguments):
@@ -48,12 +31,10 @@ def shut_down_with_a_remote_volume(cluster):
 def test_node_with_the_only_copy_of_a_volume_is_removed_only_with_the_flag(cluster, kubectl):
     worker = cluster.workers[0]
     worker.run("mkdir", "-p", DIRECTORY)
-    mount = {"volumeMounts": [{"name": "data", "mountPath": "/data"}]}
-    volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
-    kubectl.apply(*local_volume(worker), pod("db", pod_spec("echo precious >/data/file; sleep 86400", mount, volumes=volumes)))
+    kubectl.apply(*local_volume(VOLUME, worker.name, DIRECTORY), writer("db", VOLUME))
     eventually(lambda: is_ready(kubectl.json("get", "pod", "db")))
 
-    bound = f"PersistentVolume {VOLUME} (claim {kubectl.namespace}/data, {DIRECTORY})"
+    bound = f"PersistentVolume {VOLUME} (claim {kubectl.namespace}/{VOLUME}, {DIRECTORY})"
     for command in ("remove", "reset"):
         for flag in ("--dry-run", "--yes"):
             assert bound in refusal(cluster, command, worker.name, flag)
@@ -62,7 +43,7 @@ def test_node_with_the_only_copy_of_a_volume_is_removed_only_with_the_flag(clust
     assert not kubectl.json("get", "node", worker.name)["spec"].get("unschedulable")
     assert kubectl("exec", "db", "--", "cat", "/data/file").stdout == "precious\n"
 
-    kubectl("delete", "pod/db", "persistentvolumeclaim/data")
+    kubectl("delete", "pod/db", f"persistentvolumeclaim/{VOLUME}")
     eventually(lambda: kubectl.json("get", "persistentvolume", VOLUME)["status"]["phase"] == "Released")
     assert "released by claim" in refusal(cluster, "remove", worker.name, "--yes")
 

@@ -1,43 +1,60 @@
-"""Backs the VMs of vcsim, VMware's simulator, with nspawn containers that boot from the VMs' guestinfo."""
+"""Backs the VMs of vcsim, VMware's simulator, with nspawn containers whose cloud-init reads the VMs' guestinfo."""
 
-import base64
-import gzip
 import json
 import os
+import shutil
 import subprocess
-import textwrap
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
+from cluster import Node
 from commands import POLL_SECONDS, ROOT, run
+from workstation import Kindling
 
 TEMPLATE = "template"
+SEED_KEYS = ["metadata", "metadata.encoding", "userdata", "userdata.encoding"]
+# The parts of a container's directory that stand for its system disk.
+SYSTEM_DISK = ["boot", "upper", "var", "work"]
 
 
 class Vcenter:
-    def __init__(self, cluster, tools, url):
-        self.cluster, self.nodes = cluster, {f"prod-{node.name}": node for node in cluster.nodes}
-        self.environment = {
+    """`hardware` provides the containers. The operator has another directory and other secrets, and works on the nodes' network."""
+
+    def __init__(self, hardware, tools, url):
+        self._hardware = hardware
+        declared = json.loads((hardware.directory / "seeds/inventory.json").read_text())["nodes"]
+        self._nodes = {f"prod-{name}": Node(hardware, name, node["role"], "") for name, node in declared.items()}
+        # For each container: the UUID of the VM for which it runs, and the data disks whose content it has.
+        self._running, self._data_disks = {}, {}
+        self._environment = {
             "PATH": f"{tools}:{os.environ['PATH']}",
             "GOVC_URL": url,
             "GOVC_USERNAME": "user",
             "GOVC_PASSWORD": "vcsim-password",
             "GOVC_INSECURE": "1",
-            "GOVMOMI_HOME": str(cluster.work / "govmomi"),
+            "GOVMOMI_HOME": str(hardware.work / "govmomi"),
             "KINDLING_TEMPLATE": TEMPLATE,
         }
-        self.kindling = cluster.kindling.with_environment(**self.environment)
-        # The UUID of the VM for which each container runs.
-        self._running = {}
+        directory = hardware.work / "prod"
+        directory.mkdir()
+        self.kindling_without_login = Kindling(hardware.gateway_network, directory)
+        self.kindling = self.kindling_without_login.with_environment(**self._environment)
+        self.kindling("new", ".", "--example", "vsphere")
+        shutil.copy(hardware.kindling.cluster_file, self.kindling.cluster_file)
+        self.kubectl = replace(hardware.kubectl, kubeconfig=directory / "seeds/admin.conf")
 
-    def govc(self, *arguments, **options):
-        command = ["nsenter", f"--net={self.kindling.network}", "govc", *arguments]
-        return subprocess.run(command, env=self.environment, capture_output=True, text=True, timeout=60, **{"check": True} | options).stdout
+    def run(self, *command):
+        return run(*self._hardware.gateway, *command, env=self._environment)
+
+    def govc(self, *arguments, check=True):
+        command = [*self._hardware.gateway, "govc", *arguments]
+        return subprocess.run(command, env=self._environment, capture_output=True, text=True, timeout=60, check=check).stdout
 
     def vms(self):
-        """Returns the nodes' VMs by name."""
-        # A VM may be deleted during the call.
+        """Returns the nodes' VMs by name, or None if one was deleted during the call."""
         listed = json.loads(self.govc("vm.info", "-e", "-json", "prod-*", check=False) or "null")
         return listed and {vm["name"]: vm for vm in listed["virtualMachines"] or []}
 
@@ -46,63 +63,68 @@ class Vcenter:
         if (vms := self.vms()) is None:
             return
         wanted = {name: vm["config"]["instanceUuid"] for name, vm in vms.items() if vm["runtime"]["powerState"] == "poweredOn"}
-        for name, node in self.nodes.items():
+        for name, node in self._nodes.items():
             if name in self._running and self._running[name] != wanted.get(name):
                 node.power("off")
                 del self._running[name]
-            elif name in self._running and not is_on(node):
+            elif name in self._running and not node.is_on():
                 self.govc("vm.power", "-off", name, check=False)
             elif name in wanted and name not in self._running:
-                self._write_seed(node, vms[name])
-                node.power("new-disk")
+                self._boot_new(node, vms[name])
                 self._running[name] = wanted[name]
 
-    def _write_seed(self, node, vm):
-        metadata, _, network = guestinfo(vm, "metadata").partition("network:\n")
-        files = {"user-data": guestinfo(vm, "userdata"), "meta-data": metadata, "network-config": textwrap.dedent(network)}
+    def _boot_new(self, node, vm):
+        if node.name in self._data_disks:
+            lost = [] if self._data_disks[node.name] == data_disks(vm) else node.directory.glob("data-*")
+            for path in [*lost, *(node.directory / name for name in SYSTEM_DISK)]:
+                shutil.rmtree(path)
+            (node.directory / "prepared").unlink()
+            self._hardware.up("--prepare")
+        self._data_disks[node.name] = data_disks(vm)
+        shutil.rmtree(node.directory / "var/lib/cloud/seed/nocloud")
+        # A container has no vmware-rpctool. cloud-init's data source for VMware then takes guestinfo from its environment.
+        values = {f"VMX_GUESTINFO_{key.replace('.', '_').upper()}": guestinfo(vm, key) for key in SEED_KEYS} | {"VMX_GUESTINFO": "1"}
+        files = {
+            "cloud/ds-identify.cfg": "datasource: VMware\n",
+            "guestinfo": "".join(f"{name}={value}\n" for name, value in values.items()),
+            "systemd/system/cloud-.service.d/guestinfo.conf": "[Service]\nEnvironmentFile=/etc/guestinfo\n",
+        }
         for name, text in files.items():
-            (self.cluster.directory / "seeds" / node.name / name).write_text(text)
-
-
-def is_on(node):
-    try:
-        return bool(node._init_pid())
-    except (AssertionError, OSError):
-        return False
+            path = node.directory / "upper/etc" / name
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(text)
+        node.power("on")
 
 
 def guestinfo(vm, key):
-    settings = {entry["key"]: entry["value"] for entry in vm["config"]["extraConfig"]}
-    value, encoding = settings[f"guestinfo.{key}"], settings.get(f"guestinfo.{key}.encoding")
-    if not encoding:
-        return value
-    data = base64.b64decode(value)
-    return (gzip.decompress(data) if encoding.startswith("gzip") else data).decode()
+    return {entry["key"]: entry["value"] for entry in vm["config"]["extraConfig"]}[f"guestinfo.{key}"]
+
+
+def data_disks(vm):
+    files = [(device.get("backing") or {}).get("fileName", "") for device in vm["config"]["hardware"]["device"]]
+    return [file for file in files if file.endswith(".data.vmdk")]
 
 
 @contextmanager
-def simulated(cluster):
-    """Powers the cluster's containers off, and yields a vCenter without VMs in the workstation's network namespace."""
-    tools = Path(run("tests/hypervisor/build-vcsim", cwd=ROOT).stdout.strip())
-    command = ["nsenter", f"--net={cluster.kindling.network}", tools / "vcsim"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as simulator:
-        stop = threading.Event()
+def simulated(hardware):
+    """Yields a vCenter without VMs, for a cluster whose containers are prepared and off."""
+    tools, stop = Path(run("tests/hypervisor/build-vcsim", cwd=ROOT).stdout.strip()), threading.Event()
 
-        def follow():
-            while not stop.wait(POLL_SECONDS):
-                vcenter.follow()
+    def follow(vcenter):
+        while not stop.wait(POLL_SECONDS):
+            vcenter.follow()
 
-        follower = threading.Thread(target=follow)
+    with subprocess.Popen([*hardware.gateway, tools / "vcsim"], stdout=subprocess.PIPE, text=True) as simulator:
         try:
-            vcenter = Vcenter(cluster, tools, simulator.stdout.readline().strip())
+            vcenter = Vcenter(hardware, tools, simulator.stdout.readline().strip())
             placement = ["-ds", "LocalDS_0", "-pool", "/DC0/host/DC0_C0/Resources", "-net", "VM Network"]
             vcenter.govc("vm.create", "-on=false", "-disk", "1G", "-disk.controller", "pvscsi", *placement, TEMPLATE)
-            for node in cluster.nodes:
-                node.power("off")
-            follower.start()
-            yield vcenter
+            with ThreadPoolExecutor() as threads:
+                follower = threads.submit(follow, vcenter)
+                try:
+                    yield vcenter
+                finally:
+                    stop.set()
+                    follower.result()
         finally:
-            stop.set()
-            if follower.is_alive():
-                follower.join()
             simulator.terminate()

@@ -19,5 +19,29 @@ def workload(kind, name, spec=None, **fields):
     return {"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": name}, "spec": fields}
 
 
+def local_volume(name, node, directory):
+    """Returns a PersistentVolume in a directory of a node, and its claim."""
+    on_node = {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}
+    common, size = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}, {"storage": "1Mi"}
+    volume = {
+        "capacity": size,
+        "local": {"path": directory},
+        "persistentVolumeReclaimPolicy": "Retain",
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [on_node]}]}},
+    }
+    claim = {"resources": {"requests": size}, "volumeName": name}
+    return [
+        {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name}, "spec": common | volume},
+        {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": common | claim},
+    ]
+
+
+def writer(name, claim):
+    """Returns a pod that appends the line `precious` to /data/file on its volume."""
+    mount = {"volumeMounts": [{"name": "data", "mountPath": "/data"}]}
+    volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": claim}}]
+    return pod(name, pod_spec("echo precious >>/data/file; sleep 86400", mount, volumes=volumes))
+
+
 def is_ready(pod):
     return any(condition["type"] == "Ready" and condition["status"] == "True" for condition in pod["status"].get("conditions", []))
