@@ -30,7 +30,7 @@ use workstation::project::cluster_file::Cluster;
 use workstation::project::cluster_file::schema;
 
 /// Blocks that cannot be checked: document, first line, why.
-const UNCHECKED: [(&str, &str, &str); 5] = [
+const UNCHECKED: [(&str, &str, &str); 4] = [
     (
         "docs/adopt.md",
         "migration: 6 node(s) left: w1, lb1, lb2, cp1, cp2, cp3",

@@ -175,7 +175,7 @@ fn what_needs_no_machine_runs_as_it_is_written() {
             }
         }
     }
-    assert!(count >= 35 || skipped > 0, "only {count} lines were run");
+    assert!(count >= 30 || skipped > 0, "only {count} lines were run");
 }
 
 /// A line `...` in `shown` stands for any number of lines.

@@ -30,6 +30,7 @@ const LINES: &[&str] = &[
     "node rejoin master1 --dry-run",
     "node remove node1 --dry-run",
     "node renew-certs --all --dry-run",
+    "node replace node1 --dry-run",
     "node reset node1 --dry-run",
     "node restart kubelet node1",
     "node shutdown --all --dry-run",

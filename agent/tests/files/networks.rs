@@ -8,7 +8,7 @@ use model::config::network::NodeNetwork;
 use model::role::{NodeSpec, RoleFile};
 use model::text::input::Source;
 use workstation::project::cluster_file::Cluster;
-use workstation::project::seeds::hypervisor::Target;
+use workstation::project::seeds::hypervisor::{Target, inventory};
 use workstation::project::seeds::{node_config, role_file, seed_of};
 
 fn errors(text: &str) -> String {
@@ -65,11 +65,13 @@ fn dns_change_reboots_only_a_dhcp_worker() {
 #[test]
 fn vms_are_connected_to_the_link_of_their_subnet() {
     for (target, text) in [
-        (Target::Vsphere, " rack2"),
+        (Target::Vsphere, "\"link\": \"rack2\""),
         (Target::Libvirt, "network='rack2'"),
         (Target::Proxmox, "bridge=rack2,tag=11"),
     ] {
-        let outputs = crate::support::rendered(&cluster(FILE), &dummies(), None, Some(target)).unwrap();
+        let mut outputs = crate::support::rendered(&cluster(FILE), &dummies(), None, Some(target)).unwrap();
+        // The inventory has the NICs that `deploy` gives a VM on vSphere.
+        outputs.extend((target == Target::Vsphere).then(|| inventory(&cluster(FILE), Some(target))));
         assert_eq!(
             outputs.iter().map(|it| String::from_utf8_lossy(&it.bytes).matches(text).count()).sum::<usize>(),
             2

@@ -1,7 +1,6 @@
 //! Reports a vSphere node's bootstrap status and failure cause to vCenter through the VM's guestinfo variables.
 //!
-//! `govc vm.info -e` and `deploy.sh status` can read the status without network or console access to the node.
-//! (`deploy.sh` is the vSphere deployment script that is rendered with the seeds.)
+//! `govc vm.info -e` and `kindling deploy --dry-run` can read the status without network or console access to the node.
 //!
 //! vSphere also delivers the node's seed (its cloud-init user data and metadata) through guestinfo. The user data
 //! contains secrets, and every process in the guest can read guestinfo. This module therefore redacts the user data

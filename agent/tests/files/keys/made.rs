@@ -101,7 +101,9 @@ impl Made {
             Place::Render(target, path) => {
                 let outputs = crate::support::rendered(&self.cluster, &self.secrets, None, Some(target))
                     .expect("renders");
-                let output = outputs.into_iter().find(|output| output.path.as_os_str() == path);
+                let inventory = seeds::hypervisor::inventory(&self.cluster, Some(target));
+                let output =
+                    outputs.into_iter().chain([inventory]).find(|output| output.path.as_os_str() == path);
                 String::from_utf8(output.expect("it is rendered").bytes).expect("text")
             }
         }

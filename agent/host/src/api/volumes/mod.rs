@@ -168,8 +168,9 @@ impl Stranded {
     /// Whether the volume is on the file system at `mount`. On a node, /mnt links to /var/mnt.
     pub fn is_below(&self, mount: &str) -> bool {
         let Some(path) = self.path.as_deref().map(Path::new) else { return false };
-        let resolved =
-            path.strip_prefix("/mnt").map_or_else(|_| path.into(), |it| Path::new("/var/mnt").join(it));
+        let resolved = path
+            .strip_prefix("/mnt")
+            .map_or_else(|_| path.into(), |it| Path::new(model::paths::MOUNTS).join(it));
         resolved.starts_with(mount) && path.iter().all(|it| it != "..")
     }
 

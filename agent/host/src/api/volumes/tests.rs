@@ -117,21 +117,18 @@ fn only_a_workloads_writable_host_path_is_an_only_copy() {
 
 #[test]
 fn volume_is_below_a_mount_only_by_whole_components() {
+    let mount = |name: &str| format!("{}/{name}", model::paths::MOUNTS);
     for (path, expected) in [
-        (Some("/var/mnt/data"), true),
-        (Some("/var/mnt/data/db"), true),
-        (Some("/mnt/data/db"), true),
-        (Some("/var/mnt/data2"), false),
-        (Some("/var/mnt/data/../other"), false),
-        (Some("/var/mnt"), false),
+        (Some(mount("data")), true),
+        (Some(mount("data/db")), true),
+        (Some("/mnt/data/db".into()), true),
+        (Some(mount("data2")), false),
+        (Some(mount("data/../other")), false),
+        (Some(mount("")), false),
         (None, false),
     ] {
-        let volume = Stranded {
-            node: "w1".into(),
-            volume: String::new(),
-            is_only_copy: true,
-            path: path.map(Into::into),
-        };
-        assert_eq!(volume.is_below("/var/mnt/data"), expected, "{path:?}");
+        let volume =
+            Stranded { node: "w1".into(), volume: String::new(), is_only_copy: true, path: path.clone() };
+        assert_eq!(volume.is_below(&mount("data")), expected, "{path:?}");
     }
 }
