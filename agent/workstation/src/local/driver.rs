@@ -1,6 +1,6 @@
 //! Defines what runs a node: QEMU or systemd-nspawn. Both use the same image and the same seeds.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
@@ -36,8 +36,8 @@ pub trait Driver: Sync {
     fn is_emulated(&self) -> bool {
         false
     }
-    /// Creates a node's disk.
-    fn prepare(&self, machine: &Machine) -> Result<(), UpError>;
+    /// Creates a node's system disk in `directory`, and the data disks that are not there yet.
+    fn create_disks(&self, machine: &Machine, directory: &Path) -> Result<(), UpError>;
     /// Makes the private network, and the way into it from 127.0.0.1:PORT.
     fn network_up(&self) -> Result<(), UpError>;
     /// Sets up everything that a running node needs on the host, but does not start the node.

@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use model::role::types::{MacAddress, RoleName};
 
+/// In a node's directory, the name of a data disk is this prefix and its serial number.
+pub const DATA_DISK_PREFIX: &str = "data-";
+
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Machine {
     /// Position in the cluster file, for names that must be short.

@@ -8,6 +8,7 @@
 mod api;
 mod boot_order;
 pub(crate) mod choice;
+mod disks;
 mod driver;
 mod ending;
 mod error;
@@ -214,7 +215,7 @@ pub enum Power {
     On,
     /// Cut the power, without a shutdown
     Off,
-    /// Replace the disks with empty ones, and power the nodes on
+    /// Replace the system disks with new ones, keep the data disks, and power the nodes on
     #[value(name = "new-disk")]
     OnWithNewDisk,
 }
@@ -243,7 +244,7 @@ pub fn power(state: &Path, names: &[String], power: Power, dry_run: bool) -> Res
             Power::Off => running.power_off(name)?,
             Power::On => running.power_on(name)?,
             Power::OnWithNewDisk => {
-                running.destroy_disk(name)?;
+                running.delete_system_disk(name)?;
                 running.power_on(name)?;
             }
         }

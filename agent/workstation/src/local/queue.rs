@@ -65,7 +65,7 @@ fn rest(before: &[&Watched], unsettled: Option<&BTreeSet<String>>) -> Rest {
 #[cfg(test)]
 pub mod tests {
     use std::cell::Cell;
-    use std::path::PathBuf;
+    use std::path::{Path, PathBuf};
     use std::sync::mpsc::channel;
     use std::time::Instant;
 
@@ -96,7 +96,7 @@ pub mod tests {
         fn is_emulated(&self) -> bool {
             true
         }
-        fn prepare(&self, _: &Machine) -> Result<(), UpError> {
+        fn create_disks(&self, _: &Machine, _: &Path) -> Result<(), UpError> {
             Ok(())
         }
         fn network_up(&self) -> Result<(), UpError> {

@@ -18,7 +18,7 @@ use super::screen::Screen;
 use super::state::{State, StateDirectory};
 use super::wait::{self, Inputs};
 use super::watched::Watched;
-use super::{UpError, UpOptions, api, tools};
+use super::{UpError, UpOptions, api, disks, tools};
 use crate::health::Reason;
 use crate::project::cluster_file::Cluster;
 use host::kube::Kube;
@@ -104,19 +104,20 @@ impl Running {
         self.driver.unplug(machine)
     }
 
-    /// Boots a node that is off from its existing disk.
+    /// Boots a node that is off. If it has no system disk, it gets a new one with its current seed.
     pub fn power_on(&self, name: &str) -> Result<(), UpError> {
         let machine = self.state.plan.machine(name)?;
         let _lock = self.state_directory.lock()?;
         if !self.driver.is_on(machine) {
+            disks::prepare(&self.state_directory, &*self.driver, machine)?;
             self.driver.plug_in(machine)?;
             self.switch_on(machine)?;
         }
         Ok(())
     }
 
-    /// Removes the disk of a node that is off. The next power-on starts a new node with the same seed.
-    pub fn destroy_disk(&self, name: &str) -> Result<(), UpError> {
+    /// Deletes the system disk of a node that is off, and keeps its data disks.
+    pub fn delete_system_disk(&self, name: &str) -> Result<(), UpError> {
         let machine = self.state.plan.machine(name)?;
         let _lock = self.state_directory.lock()?;
         if self.driver.is_on(machine) {
@@ -125,13 +126,7 @@ impl Running {
                 format!("run `kindling power off {name}` first"),
             ));
         }
-        let directory = self.state_directory.node(name);
-        match std::fs::remove_dir_all(&directory) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(UpError::file("remove", &directory, &error))
-            }
-            _ => self.driver.prepare(machine),
-        }
+        disks::delete_system_disk(&self.state_directory, name)
     }
 
     fn switch_on(&self, machine: &Machine) -> Result<(), UpError> {
@@ -229,7 +224,7 @@ impl Running {
             if interrupts.came() {
                 return Err(UpError::Interrupted);
             }
-            self.driver.prepare(machine)?;
+            disks::prepare(&self.state_directory, &*self.driver, machine)?;
         }
         self.driver.network_up()?;
         let kubeconfig = self.host_kubeconfig()?;

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::local::machine::{Disk, Machine};
+use crate::local::machine::{DATA_DISK_PREFIX, Disk, Machine};
 use crate::local::plan::Network;
 use crate::local::tools::{self, text};
 
@@ -146,7 +146,7 @@ pub fn ports(machine: &Machine) -> impl Iterator<Item = String> {
 
 /// The directory that stands in for a data disk.
 pub fn data_directory(node: &Path, disk: &Disk) -> PathBuf {
-    node.join(format!("data-{}", disk.serial))
+    node.join(format!("{DATA_DISK_PREFIX}{}", disk.serial))
 }
 
 /// The paths of a node's files, and its requirements on this host.

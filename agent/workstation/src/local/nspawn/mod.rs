@@ -80,50 +80,6 @@ impl Machines {
             _ => Ok(()),
         }
     }
-
-    /// A node's disk is an overlay's upper directory, and a separate /var.
-    fn fill(&self, machine: &Machine, directory: &Path) -> Result<(), UpError> {
-        for name in ["upper", "work", "root"] {
-            self.state_directory.create_directory(&directory.join(name))?;
-        }
-        // The upper directory becomes the node's root directory, which services must be able to enter.
-        let upper = directory.join("upper");
-        let failed = |error: std::io::Error| UpError::file("prepare", directory, &error);
-        fs::set_permissions(&upper, fs::Permissions::from_mode(0o755)).map_err(failed)?;
-        fs::set_permissions(directory.join("root"), fs::Permissions::from_mode(0o755)).map_err(failed)?;
-
-        for path in machine.disks.iter().map(|disk| args::data_directory(directory, disk)) {
-            self.state_directory.create_directory(&path)?;
-            fs::set_permissions(path, fs::Permissions::from_mode(0o755)).map_err(failed)?;
-        }
-        let var = directory.join("var");
-        let _ = fs::remove_dir_all(&var);
-        slots::make(&directory.join("boot"), &self.state.plan.image).map_err(failed)?;
-        self.copy_var(&var)?;
-        let seed = var.join("lib/cloud/seed/nocloud");
-        fs::create_dir_all(&seed).map_err(failed)?;
-        fs::set_permissions(&seed, fs::Permissions::from_mode(0o700)).map_err(failed)?;
-        for file in SEED_FILES {
-            let from = self.state.plan.seeds.join(&machine.name).join(file);
-            let bytes = fs::read(&from).map_err(|error| UpError::file("read", &from, &error))?;
-            self.state_directory.write_file(&seed.join(file), &bytes)?;
-        }
-
-        // Settings of the whole kernel are the host's.
-        let sysctls = upper.join("etc/sysctl.d");
-        fs::create_dir_all(&sysctls).map_err(failed)?;
-        let host_only = sysctls.join("91-kindling-host.conf");
-        let _ = fs::remove_file(&host_only);
-        symlink("/dev/null", &host_only).map_err(failed)?;
-
-        let units = upper.join("etc/systemd/system");
-        let wants = units.join("sysinit.target.wants");
-        fs::create_dir_all(&wants).map_err(failed)?;
-        fs::write(units.join(args::UNIT_NAME), args::UNIT).map_err(failed)?;
-        let link = wants.join(args::UNIT_NAME);
-        let _ = fs::remove_file(&link);
-        symlink(format!("../{}", args::UNIT_NAME), &link).map_err(failed)
-    }
 }
 
 impl Driver for Machines {
@@ -153,14 +109,48 @@ impl Driver for Machines {
         "nspawn containers, no hypervisor".into()
     }
 
-    fn prepare(&self, machine: &Machine) -> Result<(), UpError> {
-        let directory = self.state_directory.node(&machine.name);
-        if !directory.join("prepared").exists() {
-            self.state_directory.create_directory(&directory)?;
-            self.fill(machine, &directory)?;
-            self.state_directory.write_file(&directory.join("prepared"), b"")?;
+    /// A node's disk is an overlay's upper directory, and a separate /var.
+    fn create_disks(&self, machine: &Machine, directory: &Path) -> Result<(), UpError> {
+        for name in ["upper", "work", "root"] {
+            self.state_directory.create_directory(&directory.join(name))?;
         }
-        Ok(())
+        // The upper directory becomes the node's root directory, which services must be able to enter.
+        let upper = directory.join("upper");
+        let failed = |error: std::io::Error| UpError::file("prepare", directory, &error);
+        fs::set_permissions(&upper, fs::Permissions::from_mode(0o755)).map_err(failed)?;
+        fs::set_permissions(directory.join("root"), fs::Permissions::from_mode(0o755)).map_err(failed)?;
+
+        let data = machine.disks.iter().map(|disk| args::data_directory(directory, disk));
+        for path in data.filter(|path| !path.exists()) {
+            let blank = directory.join("blank");
+            self.state_directory.create_directory(&blank)?;
+            fs::set_permissions(&blank, fs::Permissions::from_mode(0o755)).map_err(failed)?;
+            fs::rename(blank, path).map_err(failed)?;
+        }
+        let var = directory.join("var");
+        slots::make(&directory.join("boot"), &self.state.plan.image).map_err(failed)?;
+        self.copy_var(&var)?;
+        let seed = var.join("lib/cloud/seed/nocloud");
+        fs::create_dir_all(&seed).map_err(failed)?;
+        fs::set_permissions(&seed, fs::Permissions::from_mode(0o700)).map_err(failed)?;
+        for file in SEED_FILES {
+            let from = self.state.plan.seeds.join(&machine.name).join(file);
+            let bytes = fs::read(&from).map_err(|error| UpError::file("read", &from, &error))?;
+            self.state_directory.write_file(&seed.join(file), &bytes)?;
+        }
+
+        // Settings of the whole kernel are the host's.
+        let sysctls = upper.join("etc/sysctl.d");
+        fs::create_dir_all(&sysctls).map_err(failed)?;
+        let host_only = sysctls.join("91-kindling-host.conf");
+        symlink("/dev/null", &host_only).map_err(failed)?;
+
+        let units = upper.join("etc/systemd/system");
+        let wants = units.join("sysinit.target.wants");
+        fs::create_dir_all(&wants).map_err(failed)?;
+        fs::write(units.join(args::UNIT_NAME), args::UNIT).map_err(failed)?;
+        let link = wants.join(args::UNIT_NAME);
+        symlink(format!("../{}", args::UNIT_NAME), &link).map_err(failed)
     }
 
     fn network_up(&self) -> Result<(), UpError> {

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::client::connector::local::{GATEWAY_NETWORK, GATEWAY_SOCKET};
 use crate::local::UpError;
-use crate::local::machine::{Disk, Machine, Nic};
+use crate::local::machine::{DATA_DISK_PREFIX, Disk, Machine, Nic};
 use crate::local::memory::{HOST_MB, TRANSLATED_MB};
 use crate::local::plan::UpPlan;
 use crate::local::tools::text;
@@ -186,22 +186,16 @@ pub fn disk(backing: &Path, disk: &Path, size_gb: u32) -> Vec<String> {
     args.0
 }
 
-/// Creates a blank data disk in the state directory `root`.
-pub fn data_disk(root: &Path, machine: &Machine, disk: &Disk) -> Vec<String> {
+/// Creates a blank data disk.
+pub fn data_disk(file: &Path, disk: &Disk) -> Vec<String> {
     let mut args = Args::new("qemu-img");
-    args.flags(&[
-        "create",
-        "-q",
-        "-f",
-        "qcow2",
-        &text(&root.join(data_file(machine, disk))),
-        &format!("{}G", disk.size_gb),
-    ]);
+    args.flags(&["create", "-q", "-f", "qcow2", &text(file), &format!("{}G", disk.size_gb)]);
     args.0
 }
 
-fn data_file(machine: &Machine, disk: &Disk) -> String {
-    format!("{}/data-{}.qcow2", directory(machine), disk.serial)
+/// The path of a data disk in the state directory.
+pub fn data_file(machine: &Machine, disk: &Disk) -> String {
+    format!("{}/{DATA_DISK_PREFIX}{}.qcow2", directory(machine), disk.serial)
 }
 
 /// The directory with the sockets of an additional network or, with `None`, of the main network.

@@ -70,29 +70,6 @@ impl Qemu {
         }
         Ok(())
     }
-
-    fn fill(&self, machine: &Machine, directory: &Path) -> Result<(), UpError> {
-        let plan = &self.state.plan;
-        process::help(
-            &self.state_directory,
-            &args::disk(&plan.image, &directory.join("disk.qcow2"), machine.disk_gb.unwrap_or(plan.disk_gb)),
-            120,
-        )?;
-        for disk in &machine.disks {
-            process::help(
-                &self.state_directory,
-                &args::data_disk(self.state_directory.root(), machine, disk),
-                120,
-            )?;
-        }
-        let firmware = host::firmware().ok_or_else(no_firmware)?;
-        let seed = plan.seeds.join(&machine.name).join("seed.img");
-        for (from, to) in [(Path::new(&firmware.vars), "vars.fd"), (&seed, "seed.img")] {
-            let bytes = fs::read(from).map_err(|error| UpError::file("read", from, &error))?;
-            self.state_directory.write_file(&directory.join(to), &bytes)?;
-        }
-        Ok(())
-    }
 }
 
 fn no_firmware() -> UpError {
@@ -115,12 +92,27 @@ impl Driver for Qemu {
         matches!(self.accelerator, Accelerator::Tcg(_))
     }
 
-    fn prepare(&self, machine: &Machine) -> Result<(), UpError> {
-        let directory = self.state_directory.node(&machine.name);
-        if !directory.join("prepared").exists() {
-            self.state_directory.create_directory(&directory)?;
-            self.fill(machine, &directory)?;
-            self.state_directory.write_file(&directory.join("prepared"), b"")?;
+    fn create_disks(&self, machine: &Machine, directory: &Path) -> Result<(), UpError> {
+        let plan = &self.state.plan;
+        process::help(
+            &self.state_directory,
+            &args::disk(&plan.image, &directory.join("disk.qcow2"), machine.disk_gb.unwrap_or(plan.disk_gb)),
+            120,
+        )?;
+        for disk in &machine.disks {
+            let file = self.state_directory.root().join(args::data_file(machine, disk));
+            if !file.exists() {
+                // An incomplete file must not get the name of a disk that is kept.
+                let blank = directory.join("blank.qcow2");
+                process::help(&self.state_directory, &args::data_disk(&blank, disk), 120)?;
+                fs::rename(blank, &file).map_err(|error| UpError::file("create", &file, &error))?;
+            }
+        }
+        let firmware = host::firmware().ok_or_else(no_firmware)?;
+        let seed = plan.seeds.join(&machine.name).join("seed.img");
+        for (from, to) in [(Path::new(&firmware.vars), "vars.fd"), (&seed, "seed.img")] {
+            let bytes = fs::read(from).map_err(|error| UpError::file("read", from, &error))?;
+            self.state_directory.write_file(&directory.join(to), &bytes)?;
         }
         Ok(())
     }
