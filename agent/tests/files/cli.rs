@@ -61,7 +61,7 @@ impl Workstation {
 }
 
 #[track_caller]
-fn check(line: &str, output: &Output, code: i32, fragment: &str) -> String {
+pub fn check(line: &str, output: &Output, code: i32, fragment: &str) -> String {
     let text = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned();
     assert!(
         output.status.code() == Some(code) && text.contains(fragment),

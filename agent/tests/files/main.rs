@@ -25,6 +25,7 @@ mod invalid;
 mod json;
 mod keys;
 mod kubeadm;
+mod local;
 mod manifests;
 mod network_drop_ins;
 mod network_policies;

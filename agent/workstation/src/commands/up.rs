@@ -135,7 +135,13 @@ impl PowerOptions {
     pub fn run(self) -> CliResult {
         let Self { what, nodes, local, dry_run } = self;
         local.warn_if_unused_file_is_missing();
-        local::power(&local::state_directory(local.state, local.file.path())?, &nodes, what, dry_run)?;
+        local::power(
+            &local::state_directory(local.state, local.file.path())?,
+            local.file.path(),
+            &nodes,
+            what,
+            dry_run,
+        )?;
         let prefix = if dry_run { "dry run: would power " } else { "" };
         println!("{prefix}{what}: {}", nodes.join(", "));
         Ok(Exit::Done)
@@ -173,20 +179,16 @@ pub struct SwitchFlags {
     /// The directory of the sockets
     #[arg(long)]
     folder: PathBuf,
-    #[arg(long)]
-    machines: usize,
 }
 
 impl SwitchFlags {
     pub fn run(self) -> CliResult {
-        Switch { directory: self.folder, machines: self.machines }.run().map(|()| Exit::Done).map_err(
-            |error| {
-                CliError::new(
-                    Exit::Failed,
-                    format!("the Ethernet switch failed: {error}"),
-                    "run `kindling up` again",
-                )
-            },
-        )
+        Switch { directory: self.folder }.run().map(|()| Exit::Done).map_err(|error| {
+            CliError::new(
+                Exit::Failed,
+                format!("the Ethernet switch failed: {error}"),
+                "run `kindling up` again",
+            )
+        })
     }
 }

@@ -13,7 +13,7 @@ use super::state::StateDirectory;
 /// The marker file of a complete system disk.
 const PREPARED: &str = "prepared";
 
-pub fn has_system_disk(state_directory: &StateDirectory, name: &str) -> bool {
+fn has_system_disk(state_directory: &StateDirectory, name: &str) -> bool {
     state_directory.node(name).join(PREPARED).exists()
 }
 
@@ -38,7 +38,23 @@ pub fn delete_system_disk(state_directory: &StateDirectory, name: &str) -> Resul
     let directory = state_directory.node(name);
     // The marker goes first, so that a partly deleted disk never boots.
     remove(&directory.join(PREPARED))?;
-    entries(&directory)?.iter().filter(|path| !is_data_disk(path)).try_for_each(|path| remove(path))
+    let stays = |path: &Path| is_data_disk(path) || path == state_directory.removal_marker(name);
+    entries(&directory)?.iter().filter(|path| !stays(path)).try_for_each(|path| remove(path))
+}
+
+/// Deletes the disks of all nodes, which are off.
+pub fn delete_all(state_directory: &StateDirectory) -> Result<(), UpError> {
+    let (nodes, deleted) = (state_directory.nodes(), state_directory.root().join("deleted"));
+    remove(&deleted)?;
+    // After the rename, a partly deleted disk never boots.
+    if nodes.exists() {
+        fs::rename(&nodes, &deleted).map_err(|error| UpError::file("remove", &nodes, &error))?;
+    }
+    remove(&deleted)
+}
+
+pub fn has_data_disk(state_directory: &StateDirectory, name: &str) -> Result<bool, UpError> {
+    Ok(entries(&state_directory.node(name))?.iter().any(|path| is_data_disk(path)))
 }
 
 fn is_data_disk(path: &Path) -> bool {
@@ -54,7 +70,7 @@ fn entries(directory: &Path) -> Result<Vec<PathBuf>, UpError> {
 }
 
 /// Removes a file or a directory, if it exists.
-pub fn remove(path: &Path) -> Result<(), UpError> {
+fn remove(path: &Path) -> Result<(), UpError> {
     let remove =
         |it: fs::Metadata| if it.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
     match path.symlink_metadata().and_then(remove) {

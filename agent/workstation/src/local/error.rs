@@ -25,6 +25,13 @@ impl UpError {
         Self::Problem { cause: cause.into(), remedy: remedy.into() }
     }
 
+    pub fn no_seeds(seeds: &Path, missing: &str) -> Self {
+        Self::new(
+            format!("cannot read these seed files in {}: {missing}", seeds.display()),
+            "generate the seeds with `kindling render`, and pass their directory with --seeds",
+        )
+    }
+
     pub fn file(what: &str, path: &Path, error: &io::Error) -> Self {
         let remedy = match error.kind() {
             io::ErrorKind::PermissionDenied => {

@@ -11,13 +11,13 @@ pub const DATA_DISK_PREFIX: &str = "data-";
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Machine {
-    /// Position in the cluster file, for names that must be short.
+    /// A number for names that must be short: the position in the cluster file, or a free one for a node added later.
     pub index: usize,
     pub name: String,
     pub role: RoleName,
     /// `None` for a node that uses DHCP.
     pub address: Option<Ipv4Addr>,
-    /// The position of the node's subnet in the cluster file.
+    /// The position of the node's subnet in the plan.
     #[serde(default)]
     pub network: usize,
     pub mac: MacAddress,
@@ -37,7 +37,7 @@ pub struct Machine {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Nic {
     pub mac: MacAddress,
-    /// The position of the interface's network among the additional networks of the cluster file.
+    /// The number of the interface's network among the additional networks.
     pub network: usize,
     pub mtu: Option<u16>,
 }

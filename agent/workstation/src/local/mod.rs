@@ -2,7 +2,7 @@
 //!
 //! A *plan* describes the nodes. It is stored in the *state directory*, with their disks and logs. A *driver* runs the
 //! nodes in QEMU or systemd-nspawn, and their *progress* is read from their consoles. All nodes boot together, except
-//! emulated VMs that outnumber the CPUs. They keep running after `up` returns, and `down` removes everything that `up`
+//! emulated VMs that outnumber the CPUs. They keep running after `up` returns. A later `up` adds and drops nodes, and `down` removes everything that `up`
 //! created.
 
 mod api;
@@ -23,9 +23,12 @@ mod preview;
 mod process;
 pub(crate) mod qemu;
 mod queue;
+mod removal;
+mod resize;
 mod result;
 mod running;
 mod screen;
+mod seeds;
 mod state;
 mod switch;
 pub(crate) mod tools;
@@ -38,7 +41,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::project::cluster_file::{self, Cluster};
-use crate::project::seeds::existing;
 use boot_order::Stages;
 use choice::HostSupport;
 pub use choice::{Choice, DriverChoice};
@@ -49,6 +51,7 @@ use model::role::types::RoleName;
 pub use options::{DownOptions, UpOptions};
 use plan::UpPlan;
 use preview::{Action, Preview};
+pub use removal::note_removal;
 pub use result::{NodeResult, UpResult, Verdict};
 pub use running::Running;
 use screen::Screen;
@@ -76,38 +79,86 @@ pub fn which_driver(options: &UpOptions) -> Result<Choice, UpError> {
     Ok(choice)
 }
 
-/// Loads the cluster file and chooses the driver. Returns the cluster, its state directory and the plan, and changes nothing.
-fn prepare(options: &UpOptions, screen: &mut Screen) -> Result<(Cluster, PathBuf, UpPlan), UpError> {
+/// What `up` is about to do.
+struct Intent {
+    cluster: Cluster,
+    /// The state directory.
+    path: PathBuf,
+    plan: UpPlan,
+    /// The state of the cluster that `plan` continues.
+    old: Option<State>,
+    /// The nodes that are new to that cluster.
+    added: Vec<String>,
+    /// The nodes of that cluster that have been removed, or that the cluster file no longer lists.
+    dropped: Vec<String>,
+}
+
+/// Fits `plan` to the cluster that exists, and checks that it can be carried out. Returns the nodes that it adds and drops.
+fn continue_cluster(
+    cluster: &Cluster,
+    plan: &mut UpPlan,
+    (state_directory, old): (&StateDirectory, &State),
+    options: &UpOptions,
+    screen: &mut Screen,
+) -> Result<(Vec<String>, Vec<String>), UpError> {
+    if options.port.is_some_and(|port| port != old.port) {
+        return Err(resize::exists_but(plan, "its API port differs from --port"));
+    }
+    let mut kept = old.clone();
+    kept.plan.machines.retain(|it| plan.find(&it.name).is_some() && !state_directory.is_removed(&it.name));
+    if kept.plan.machines.iter().all(|it| it.role != RoleName::ControlPlane) {
+        return Err(resize::exists_but(plan, "the cluster file lists none of its control plane nodes"));
+    }
+    let others = |plan: &UpPlan| {
+        Vec::from_iter(
+            plan.machines.iter().map(|it| it.name.clone()).filter(|it| kept.plan.find(it).is_none()),
+        )
+    };
+    let (added, dropped) = (others(plan), others(&old.plan));
+    resize::continue_from(plan, &kept.plan);
+    let said = plan.assign_memory(options, emulated_on(plan.driver).filter(|_| !added.is_empty()))?;
+    resize::check(plan, &kept.plan)?;
+    said.iter().for_each(|line| screen.say(line));
+    dropped.iter().try_for_each(|name| removal::check_may_leave(state_directory, name))?;
+    seeds::check_identity(cluster, plan, state_directory)?;
+    if old.plan.machines.iter().any(|it| state_directory.has_booted(&it.name)) {
+        // A node that was only missing from the cluster file for a while has joined already.
+        let joins = |name: &&String| state_directory.is_removed(name) || !state_directory.has_booted(name);
+        let joining = Vec::from_iter(added.iter().filter(joins).filter_map(|name| cluster.node(name)));
+        seeds::check_added(cluster, &plan.seeds, &joining, state_directory, &kept)?;
+        if seeds::id(&plan.seeds, &old.plan.machines).is_ok_and(|id| id != old.plan.seeds_id)
+            && added.is_empty()
+        {
+            screen.say("the seeds have changed, but a node reads its seed only once; to change the cluster's settings, run `kindling apply`");
+        }
+    }
+    Ok((added, dropped))
+}
+
+/// Loads the cluster file, chooses the driver and checks the inputs. Changes nothing.
+fn prepare(options: &UpOptions, screen: &mut Screen) -> Result<Intent, UpError> {
     let (cluster, _) = cluster_file::load_for_access(&options.cluster).map_err(Box::new)?;
     let path =
         options.state.clone().unwrap_or_else(|| StateDirectory::default_path(&cluster, &options.cluster));
-    let there = made_before(&path, options)?.map(|state| state.plan);
-    let choice =
-        choice::choose(options.driver, there.as_ref().map(|plan| plan.driver), &HostSupport::here())?;
+    let old = made_before(&path, options)?;
+    let choice = choice::choose(options.driver, old.as_ref().map(|it| it.plan.driver), &HostSupport::here())?;
     choice.why.iter().for_each(|why| screen.say(why));
     let mut plan = UpPlan::new(&cluster, options, choice.driver)?;
-    if existing::only_join(&plan.seeds, cluster.with_role(RoleName::ControlPlane).map(|it| &it.name)) {
-        match &there {
-            Some(old) => {
-                screen.say("the seeds were rendered for this cluster while it ran; to change its settings, run `kindling apply`");
-                plan.seeds_id.clone_from(&old.seeds_id);
-            }
-            None if options.only_prepare => {}
-            None => {
-                return Err(UpError::new(
-                    "the seeds were rendered while the cluster was running, so they cannot bootstrap a new one",
-                    "run `kindling render --new-cluster`, then repeat this command",
-                ));
-            }
+    let (added, dropped) = match StateDirectory::open(&path)?.as_ref().zip(old.as_ref()) {
+        Some(existing) => continue_cluster(&cluster, &mut plan, existing, options, screen)?,
+        None if !options.only_prepare && seeds::only_join(&cluster, &plan) => {
+            return Err(UpError::new(
+                "the seeds were rendered while the cluster was running, so they cannot bootstrap a new one",
+                "run `kindling render --new-cluster`, then repeat this command",
+            ));
         }
-    }
-    match there {
-        Some(old) => plan.keep_memory(&old, options)?,
         None => {
             let said = plan.assign_memory(options, emulated_on(choice.driver))?;
             said.iter().for_each(|line| screen.say(line));
+            Default::default()
         }
-    }
+    };
+    plan.seeds_id = seeds::id(&plan.seeds, &plan.machines)?;
     if choice.driver == DriverName::Machines {
         for flag in options.qemu_flags() {
             screen.say(&format!(
@@ -115,25 +166,25 @@ fn prepare(options: &UpOptions, screen: &mut Screen) -> Result<(Cluster, PathBuf
             ));
         }
     }
-    Ok((cluster, path, plan))
+    Ok(Intent { cluster, path, plan, old, added, dropped })
 }
 
 /// Checks the inputs like [`up`], and returns what it would do.
 pub fn preview(options: &UpOptions) -> Result<Preview, UpError> {
-    let (_, path, plan) = prepare(options, &mut Screen::new())?;
+    let Intent { path, plan, added, dropped, .. } = prepare(options, &mut Screen::new())?;
     let action = match StateDirectory::open(&path)?.and_then(|state_directory| state_directory.read()) {
         None => Action::Create,
         Some(_) if options.restart => Action::Recreate,
-        Some(state) => {
-            agree(&state, &plan, options)?;
-            if options.power_cycle { Action::PowerCycle } else { Action::Start }
-        }
+        Some(_) if options.power_cycle => Action::PowerCycle,
+        Some(_) => Action::Start,
     };
     Ok(Preview {
         action,
         driver: plan.driver,
         state: path,
         nodes: plan.machines.iter().map(|machine| machine.name.to_string()).collect(),
+        added,
+        dropped,
         powers_on: !options.only_prepare,
     })
 }
@@ -143,21 +194,25 @@ pub fn preview(options: &UpOptions) -> Result<Preview, UpError> {
 pub fn up(options: &UpOptions) -> Result<UpResult, UpError> {
     let interrupts = Interrupts::catch();
     let mut screen = Screen::new();
-    let (cluster, path, plan) = prepare(options, &mut screen)?;
+    let Intent { cluster, path, plan, old, dropped, .. } = prepare(options, &mut screen)?;
     let driver = plan.driver;
     let state_directory = StateDirectory::make(&path)?;
     let lock = state_directory.lock()?;
 
     if options.restart {
         stop(&state_directory)?;
+    } else if state_directory.read() != old {
+        return Err(UpError::new(
+            format!("another kindling process has changed the cluster in {}", path.display()),
+            "repeat this command",
+        ));
     }
-    let state = match state_directory.read() {
-        Some(state) if !options.restart => {
-            agree(&state, &plan, options)?;
-            state
-        }
-        _ => State { port: free_port(options.port)?, plan },
-    };
+    let port = old.as_ref().map_or_else(|| free_port(options.port), |it| Ok(it.port))?;
+    if let Some(old) = old {
+        let previous = Running::new(state_directory.clone(), old, options.program.clone())?;
+        previous.make_way_for(&plan, &dropped, &mut screen)?;
+    }
+    let state = State { port, plan };
     if let Err(error) = state_directory.link_from(&cluster, &options.cluster) {
         screen.say(&format!(
             "warning: cannot record the state directory beside {}: {error}; pass --kubeconfig {} to other commands",
@@ -181,21 +236,6 @@ fn emulated_on(driver: DriverName) -> Option<u64> {
     let emulates = driver == DriverName::Qemu && choice::kvm().is_err();
     // If the host's memory is unknown, it is no limit.
     emulates.then(|| host::memory::memory_mb().unwrap_or(u64::MAX))
-}
-
-/// Fails if the cluster in the state directory differs from the requested cluster.
-fn agree(state: &State, wanted: &UpPlan, options: &UpOptions) -> Result<(), UpError> {
-    let difference = match options.port {
-        Some(port) if port != state.port => Some("its API port differs from --port"),
-        _ => state.plan.difference(wanted),
-    };
-    match difference {
-        None => Ok(()),
-        Some(difference) => Err(UpError::new(
-            format!("cluster {} already exists, but {difference}", wanted.cluster),
-            "run `kindling up --recreate` to delete and recreate the cluster, or `kindling down` to delete it",
-        )),
-    }
 }
 
 fn free_port(wanted: Option<u16>) -> Result<u16, UpError> {
@@ -231,10 +271,26 @@ impl std::fmt::Display for Power {
 }
 
 /// Powers nodes off or on, without waiting until they are Ready.
-pub fn power(state: &Path, names: &[String], power: Power, dry_run: bool) -> Result<(), UpError> {
+pub fn power(
+    state: &Path,
+    file: &Path,
+    names: &[String],
+    power: Power,
+    dry_run: bool,
+) -> Result<(), UpError> {
     let running = Running::open(state, None)?;
     for name in names {
-        running.is_on(name)?;
+        running.is_on(name).map_err(|error| match cluster_file::load_for_access(file) {
+            Ok((cluster, _))
+                if cluster.name.as_str() == running.cluster() && cluster.node(name).is_some() =>
+            {
+                UpError::new(
+                    format!("{name} is in the cluster file, but has not been created yet"),
+                    "run `kindling apply`, which writes its seed, and then `kindling up`",
+                )
+            }
+            _ => error,
+        })?;
     }
     if dry_run {
         return Ok(());

@@ -7,7 +7,6 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use aws_lc_rs::digest::{Context, SHA256};
 use ipnet::{Ipv4Net, Ipv6Net};
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +14,6 @@ use super::machine::{Disk, Machine, Nic};
 use super::options::{DEFAULT_CPUS, DEFAULT_DISK_GB};
 use super::{DriverName, UpError, UpOptions, memory};
 use crate::project::cluster_file::{Card, Cluster, DataDisk, Node, NodeSubnet};
-use model::digest::hex;
 use model::ports;
 use model::role::types::{AddressRange, HostOrAddress, RoleName};
 use model::text::suggest;
@@ -68,16 +66,18 @@ pub struct Network {
 }
 
 impl UpPlan {
-    /// Plans everything except the memory of the nodes that have no size of their own, which [`UpPlan::keep_memory`] or [`UpPlan::assign_memory`] sets.
+    /// Plans everything except `seeds_id`, and the memory of the nodes that have no size of their own, which
+    /// [`UpPlan::assign_memory`] sets.
     pub fn new(cluster: &Cluster, options: &UpOptions, driver: DriverName) -> Result<Self, UpError> {
         if driver == DriverName::Qemu && needs_router(cluster) {
             return Err(UpError::new(
                 "the QEMU driver supports only one subnet with static addresses",
-                "run the command as root with --driver machines",
+                "list only such nodes, or run `kindling up --driver machines` as root; that needs --recreate if the cluster exists",
             ));
         }
         let image = image(&options.image, driver)?;
-        let seeds = fs::canonicalize(&options.seeds).map_err(|_| no_seeds(&options.seeds, "admin.conf"))?;
+        let seeds =
+            fs::canonicalize(&options.seeds).map_err(|_| UpError::no_seeds(&options.seeds, "admin.conf"))?;
         let machines: Vec<Machine> = cluster
             .nodes
             .iter()
@@ -90,7 +90,7 @@ impl UpPlan {
             driver,
             image_id: image_id(&image)?,
             image,
-            seeds_id: seeds_id(&seeds, &machines)?,
+            seeds_id: String::new(),
             seeds,
             api: api(cluster),
             network: network(cluster, &cluster.network.subnets[0]),
@@ -113,47 +113,17 @@ impl UpPlan {
         memory::assign(&mut self.machines, options, emulated_on)
     }
 
-    /// Keeps the memory of the nodes in `old` unless the operator specifies a size. The default for new nodes depends
-    /// on the host, and may have changed.
-    pub fn keep_memory(&mut self, old: &Self, options: &UpOptions) -> Result<(), UpError> {
-        let sized = Vec::from_iter(self.machines.iter().map(|it| it.memory_mb > 0));
-        self.assign_memory(options, None)?;
-        for (machine, has_own_size) in self.machines.iter_mut().zip(sized) {
-            let named = has_own_size
-                || options.memory_mb.is_some()
-                || machine.role != RoleName::ControlPlane && options.worker_memory_mb.is_some();
-            if let (false, Ok(old)) = (named, old.machine(&machine.name)) {
-                machine.memory_mb = old.memory_mb;
-            }
-        }
-        Ok(())
+    pub fn find(&self, name: &str) -> Option<&Machine> {
+        self.machines.iter().find(|m| m.name == name)
     }
 
     pub fn machine(&self, name: &str) -> Result<&Machine, UpError> {
-        self.machines.iter().find(|m| m.name == name).ok_or_else(|| {
+        self.find(name).ok_or_else(|| {
             UpError::new(
-                format!("node `{name}` not found in the cluster file"),
+                format!("the local cluster has no node `{name}`"),
                 suggest::choose(name, self.machines.iter().map(|m| m.name.as_str())),
             )
         })
-    }
-
-    /// Describes the first difference between this cluster and the requested cluster.
-    pub fn difference(&self, wanted: &Self) -> Option<&'static str> {
-        let checks = [
-            (self.version == wanted.version, "it was created by a different version of kindling"),
-            (self.driver == wanted.driver, "it uses a different driver"),
-            (self.image == wanted.image, "it boots from a different image"),
-            (
-                self.image_id == wanted.image_id,
-                "the image has been baked again since the cluster was created",
-            ),
-            (self.seeds_id == wanted.seeds_id, "the seeds have changed since the cluster was created"),
-            (self.machines == wanted.machines, "it has different nodes, memory sizes or vCPU counts"),
-            (self.disk_gb == wanted.disk_gb, "it has a different disk size"),
-            (self == wanted, "the cluster file has changed since the cluster was created"),
-        ];
-        checks.into_iter().find(|(same, _)| !same).map(|(_, what)| what)
     }
 }
 
@@ -254,40 +224,20 @@ pub fn image_id(image: &Path) -> Result<String, UpError> {
 /// The files of a seed that a node boots from.
 pub const SEED_FILES: [&str; 3] = ["meta-data", "network-config", "user-data"];
 
-fn seeds_id(seeds: &Path, machines: &[Machine]) -> Result<String, UpError> {
-    let mut context = Context::new(&SHA256);
-    let mut missing = Vec::new();
-    let files = machines.iter().flat_map(|m| SEED_FILES.map(|file| format!("{}/{file}", m.name)));
-    for file in files.chain(["admin.conf".to_owned()]) {
-        match fs::read(seeds.join(&file)) {
-            Ok(bytes) => {
-                context.update(&(bytes.len() as u64).to_be_bytes());
-                context.update(&bytes);
-            }
-            Err(_) => missing.push(file),
-        }
-    }
-    if !missing.is_empty() {
-        return Err(no_seeds(seeds, &missing.join(", ")));
-    }
-    Ok(hex(&context.finish().as_ref()[..8]))
-}
-
-fn no_seeds(seeds: &Path, missing: &str) -> UpError {
-    UpError::new(
-        format!("cannot read these seed files in {}: {missing}", seeds.display()),
-        "generate the seeds with `kindling render`, and pass their directory with --seeds",
-    )
-}
-
 #[cfg(test)]
-mod tests {
+pub mod tests {
     use model::error::Diagnostic;
 
     use super::*;
     use crate::local::machine::tests::machine;
 
-    fn plan(machines: Vec<Machine>) -> UpPlan {
+    pub fn network(subnet: &str) -> Network {
+        let subnet: Ipv4Net = subnet.parse().expect("a subnet");
+        let gateway = subnet.hosts().next().expect("an address");
+        Network { gateway, subnet, gateway6: None, subnets6: [].into(), dhcp_range: None }
+    }
+
+    pub fn plan(machines: Vec<Machine>) -> UpPlan {
         UpPlan {
             version: VERSION,
             cluster: "c".into(),
@@ -296,51 +246,21 @@ mod tests {
             image_id: String::new(),
             seeds: "seeds".into(),
             seeds_id: String::new(),
-            api: Api { address: Ipv4Addr::new(10, 0, 0, 10), port: ports::API_SERVER, name: String::new() },
+            api: Api { address: Ipv4Addr::new(10, 0, 0, 100), port: ports::API_SERVER, name: String::new() },
             other_networks: Vec::new(),
-            network: Network {
-                gateway6: None,
-                subnets6: [].into(),
-                dhcp_range: None,
-                gateway: Ipv4Addr::new(10, 0, 0, 1),
-                subnet: "10.0.0.0/24".parse().expect("a network"),
-            },
+            network: network("10.0.0.0/24"),
             disk_gb: 20,
             machines,
         }
     }
 
-    fn two() -> UpPlan {
-        plan(vec![machine(0, "cp1", RoleName::ControlPlane), machine(1, "worker1", RoleName::Worker)])
-    }
-
-    #[test]
-    fn machines_that_are_there_keep_their_memory_unless_another_is_named() {
-        let mut old = two();
-        (old.machines[0].memory_mb, old.machines[1].memory_mb) = (4096, 3072);
-        let mut options = UpOptions::new("c".into(), "s".into(), "i".into());
-        let sizes_with = |own: u32, options: &UpOptions| {
-            let mut wanted = two();
-            (wanted.machines[0].memory_mb, wanted.machines[1].memory_mb) = (0, own);
-            wanted.keep_memory(&old, options).expect("sizes");
-            wanted.machines.iter().map(|m| m.memory_mb).collect::<Vec<_>>()
-        };
-        let sizes = |options: &UpOptions| sizes_with(0, options);
-        assert_eq!(sizes(&options), [4096, 3072]);
-        assert_eq!(sizes_with(8192, &options), [4096, 8192]);
-        options.worker_memory_mb = Some(1500);
-        assert_eq!(sizes_with(8192, &options), [4096, 1500]);
-        assert_eq!(sizes(&options), [4096, 1500]);
-        options.memory_mb = Some(2500);
-        assert_eq!(sizes(&options), [2500, 1500]);
-    }
-
     #[test]
     fn an_unknown_machine_is_reported_with_the_one_that_was_meant() {
-        let plan = two();
+        let plan =
+            plan(vec![machine(0, "cp1", RoleName::ControlPlane), machine(1, "worker1", RoleName::Worker)]);
         assert_eq!(
             plan.machine("wroker1").unwrap_err().with_remedy(),
-            "node `wroker1` not found in the cluster file\n  remedy: did you mean `worker1`? choose one of cp1, worker1"
+            "the local cluster has no node `wroker1`\n  remedy: did you mean `worker1`? choose one of cp1, worker1"
         );
     }
 }

@@ -25,6 +25,10 @@ pub struct Preview {
     /// The state directory.
     pub state: PathBuf,
     pub nodes: Vec<String>,
+    /// The nodes that are new to an existing cluster.
+    pub added: Vec<String>,
+    /// The nodes that have been removed from it, or that the cluster file no longer lists.
+    pub dropped: Vec<String>,
     /// False with `--prepare`.
     pub powers_on: bool,
 }
@@ -45,6 +49,16 @@ impl fmt::Display for Preview {
             DriverName::Machines => "nspawn containers",
         };
         writeln!(f, "would {action} these {kind} in {}: {}", self.state.display(), self.nodes.join(", "))?;
+        if !self.dropped.is_empty() {
+            let names = self.dropped.join(", ");
+            writeln!(
+                f,
+                "would drop {names}, and delete the system disks that `kindling node remove` has given up"
+            )?;
+        }
+        if !self.added.is_empty() {
+            writeln!(f, "would add {}", self.added.join(", "))?;
+        }
         f.write_str(DRY_RUN)
     }
 }

@@ -154,6 +154,11 @@ pub fn is_gone(state_directory: &StateDirectory, owner: Owner<'_>) -> bool {
     find(state_directory, owner).is_empty()
 }
 
+/// Whether the VM or the container of a node runs.
+pub fn is_on(state_directory: &StateDirectory, name: &str) -> bool {
+    !is_gone(state_directory, Owner::Machine(name))
+}
+
 fn memchr_all(bytes: &[u8], byte: u8) -> impl Iterator<Item = usize> + '_ {
     bytes.iter().enumerate().filter(move |(_, b)| **b == byte).map(|(at, _)| at)
 }

@@ -9,7 +9,7 @@ use super::ending::Checker;
 use super::interrupt::Interrupts;
 use super::machine::Machine;
 use super::nspawn::Machines;
-use super::plan::image_id;
+use super::plan::{UpPlan, image_id};
 use super::process::{self, Owner};
 use super::qemu::Qemu;
 use super::queue::Queue;
@@ -18,7 +18,7 @@ use super::screen::Screen;
 use super::state::{State, StateDirectory};
 use super::wait::{self, Inputs};
 use super::watched::Watched;
-use super::{UpError, UpOptions, api, disks, tools};
+use super::{UpError, UpOptions, api, disks, removal, resize, tools};
 use crate::health::Reason;
 use crate::project::cluster_file::Cluster;
 use host::kube::Kube;
@@ -108,6 +108,12 @@ impl Running {
     pub fn power_on(&self, name: &str) -> Result<(), UpError> {
         let machine = self.state.plan.machine(name)?;
         let _lock = self.state_directory.lock()?;
+        // `down --keep` or a reboot of this host has also stopped the network.
+        if process::is_gone(&self.state_directory, Owner::Any) {
+            self.driver.check()?;
+            self.check_image()?;
+            self.driver.network_up()?;
+        }
         if !self.driver.is_on(machine) {
             disks::prepare(&self.state_directory, &*self.driver, machine)?;
             self.driver.plug_in(machine)?;
@@ -153,6 +159,30 @@ impl Running {
         self.driver.is_emulated() && wanted > tools::processors() as u64
     }
 
+    /// Undoes the parts of this cluster that `next` lacks or changes. The state file still has them, so an interrupted
+    /// call is repeated.
+    pub(super) fn make_way_for(
+        &self,
+        next: &UpPlan,
+        dropped: &[String],
+        screen: &mut Screen,
+    ) -> Result<(), UpError> {
+        let (state_directory, plan) = (&self.state_directory, &self.state.plan);
+        for name in dropped {
+            removal::wait_until_off(state_directory, name, screen)?;
+            self.driver.unplug(plan.machine(name)?)?;
+            screen.say(&removal::release_disks(state_directory, name, next.find(name).is_some())?);
+        }
+        if next.seeds_id != plan.seeds_id {
+            // These disks have nothing but a copy of a seed, which may be outdated.
+            for machine in next.machines.iter().filter(|it| !state_directory.has_booted(&it.name)) {
+                disks::delete_system_disk(state_directory, &machine.name)?;
+            }
+        }
+        resize::outdated_daemons(next, plan)
+            .try_for_each(|it| process::kill_all(state_directory, it).map(drop))
+    }
+
     /// Creates what is missing, and powers on the nodes that are off: all of them, or the first stage. Returns the
     /// other stages.
     pub(super) fn start(
@@ -163,6 +193,9 @@ impl Running {
     ) -> Result<Stages, UpError> {
         let plan = &self.state.plan;
         self.driver.check()?;
+        if options.restart {
+            disks::delete_all(&self.state_directory)?;
+        }
         self.state_directory.write(&self.state)?;
         let on: Vec<&Machine> = plan.machines.iter().filter(|m| self.driver.is_on(m)).collect();
         if options.power_cycle {

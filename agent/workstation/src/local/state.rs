@@ -17,6 +17,8 @@ use host::atomic;
 
 /// The symbolic link in a state directory that points back to the cluster directory's link.
 const BACK_LINK: &str = "linked-from";
+/// The file in a node's directory that holds its [`PowerOn`].
+const POWER_ON: &str = "power-on.json";
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct State {
@@ -115,8 +117,26 @@ impl StateDirectory {
         &self.root
     }
 
+    pub fn nodes(&self) -> PathBuf {
+        self.root.join("nodes")
+    }
+
     pub fn node(&self, name: &str) -> PathBuf {
-        self.root.join("nodes").join(name)
+        self.nodes().join(name)
+    }
+
+    /// This file exists from `kindling node remove` until the node's next power-on.
+    pub fn removal_marker(&self, name: &str) -> PathBuf {
+        self.node(name).join("removed")
+    }
+
+    pub fn is_removed(&self, name: &str) -> bool {
+        self.removal_marker(name).exists()
+    }
+
+    /// Whether the node's present system disk has ever been powered on.
+    pub fn has_booted(&self, name: &str) -> bool {
+        self.node(name).join(POWER_ON).exists()
     }
 
     pub fn console(&self, name: &str) -> PathBuf {
@@ -176,14 +196,18 @@ impl StateDirectory {
     }
 
     pub fn note_power_on(&self, name: &str) -> Result<(), UpError> {
+        let marker = self.removal_marker(name);
+        if marker.exists() {
+            fs::remove_file(&marker).map_err(|error| UpError::file("remove", &marker, &error))?;
+        }
         let console = fs::metadata(self.console(name)).map_or(0, |m| m.len());
         let note = PowerOn { at: wall_clock().as_secs_f64(), console };
         let text = serde_json::to_string(&note).expect("a power-on record is serializable as JSON");
-        self.write_file(&self.node(name).join("power-on.json"), text.as_bytes())
+        self.write_file(&self.node(name).join(POWER_ON), text.as_bytes())
     }
 
     pub fn power_on(&self, name: &str) -> Option<PowerOn> {
-        serde_json::from_slice(&fs::read(self.node(name).join("power-on.json")).ok()?).ok()
+        serde_json::from_slice(&fs::read(self.node(name).join(POWER_ON)).ok()?).ok()
     }
 
     /// Removes the directory with its content, and `.kindling` if that is then empty.

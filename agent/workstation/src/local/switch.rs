@@ -1,11 +1,11 @@
-//! The Ethernet switch between QEMU VMs, a daemon that outlives `kindling up`. It listens on a Unix socket for each VM
-//! (`0.sock` and so on), and on `host.sock` for the gateway. It uses the framing of QEMU's `-netdev stream`: a
+//! The Ethernet switch between QEMU VMs, a daemon that outlives `kindling up`. It listens on a Unix socket for the VMs
+//! and on another for the gateway, and each connection is a port. It uses the framing of QEMU's `-netdev stream`: a
 //! big-endian length of four bytes, then the frame.
 //!
 //! A QEMU hub cannot replace the switch: slirp (`-netdev user`) treats every IP packet as addressed to itself, and with
 //! `restrict=on` it resets TCP connections between two VMs.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::io::{self, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -21,26 +21,48 @@ const MAX_FRAME_BYTES: usize = 4096 + 65536;
 const MAX_QUEUED_FRAMES: usize = 1024;
 const ARP: [u8; 2] = [0x08, 0x06];
 
+pub const NODES_SOCKET: &str = "nodes.sock";
+pub const HOST_SOCKET: &str = "host.sock";
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Switch {
     /// The directory of the sockets.
     pub directory: PathBuf,
-    pub machines: usize,
 }
 
 type Frame = Arc<[u8]>;
 type Mac = [u8; 6];
 
-/// The MAC address table. The last port is the host's.
-#[derive(Debug)]
-struct Table {
-    machines: usize,
-    ports: HashMap<Mac, usize>,
+struct Port {
+    is_host: bool,
+    queue: SyncSender<Frame>,
 }
 
-impl Table {
-    fn new(machines: usize) -> Self {
-        Self { machines, ports: HashMap::new() }
+#[derive(Default)]
+struct Fabric {
+    ports: BTreeMap<usize, Port>,
+    /// The MAC address table.
+    addresses: HashMap<Mac, usize>,
+}
+
+impl Fabric {
+    /// Returns the number of a new port, and the frames for it.
+    fn connect(&mut self, is_host: bool) -> (usize, Receiver<Frame>) {
+        let (queue, frames) = sync_channel(MAX_QUEUED_FRAMES);
+        let number = self.ports.last_key_value().map_or(0, |(last, _)| last + 1);
+        self.ports.insert(number, Port { is_host, queue });
+        (number, frames)
+    }
+
+    fn disconnect(&mut self, port: usize) {
+        self.ports.remove(&port);
+        self.addresses.retain(|_, it| *it != port);
+    }
+
+    fn carry(&mut self, from: usize, frame: &Frame) {
+        for port in self.ports_for(from, frame) {
+            let _ = self.ports[&port].queue.try_send(Arc::clone(frame));
+        }
     }
 
     fn ports_for(&mut self, from: usize, frame: &[u8]) -> Vec<usize> {
@@ -49,35 +71,21 @@ impl Table {
         };
         let is_group = |mac: Mac| mac[0] & 1 == 1;
         if !is_group(source) {
-            self.ports.insert(source, from);
+            self.addresses.insert(source, from);
         }
-        if let Some(port) = self.ports.get(&to) {
+        if let Some(port) = self.addresses.get(&to) {
             return [*port].into_iter().filter(|port| *port != from).collect();
         }
         // The host's port gets frames for it, and ARP requests for its address; nothing else.
         let with_host = is_group(to) && kind == ARP;
-        (0..self.machines + usize::from(with_host)).filter(|port| *port != from).collect()
+        let others =
+            self.ports.iter().filter(|(number, port)| **number != from && (with_host || !port.is_host));
+        others.map(|(number, _)| *number).collect()
     }
 }
 
 fn mac(frame: &[u8], at: usize) -> Option<Mac> {
     frame.get(at..at + 6)?.try_into().ok()
-}
-
-struct Fabric {
-    table: Mutex<Table>,
-    /// The queue of each port. `None` if no VM is connected.
-    queues: Vec<Mutex<Option<SyncSender<Frame>>>>,
-}
-
-impl Fabric {
-    fn carry(&self, from: usize, frame: &Frame) {
-        for port in lock(&self.table).ports_for(from, frame) {
-            if let Some(queue) = &*lock(&self.queues[port]) {
-                let _ = queue.try_send(Arc::clone(frame));
-            }
-        }
-    }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -86,36 +94,26 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Switch {
-    /// The arguments of `kindling`: `switch --folder PATH --machines N`.
+    /// The arguments of `kindling`: `switch --folder PATH`.
     pub fn args(&self) -> Vec<String> {
-        let words = ["switch", "--folder", &text(&self.directory), "--machines", &self.machines.to_string()];
-        words.into_iter().map(str::to_owned).collect()
-    }
-
-    /// Returns the socket of a VM or, with `None`, of the host.
-    pub fn socket(directory: &Path, machine: Option<usize>) -> PathBuf {
-        directory.join(machine.map_or("host.sock".to_owned(), |n| format!("{n}.sock")))
+        ["switch", "--folder", &text(&self.directory)].map(str::to_owned).into()
     }
 
     /// Serves until the process is killed.
     pub fn run(&self) -> io::Result<()> {
-        let fabric = Fabric {
-            table: Mutex::new(Table::new(self.machines)),
-            queues: (0..=self.machines).map(|_| Mutex::new(None)).collect(),
-        };
+        let fabric = &Mutex::new(Fabric::default());
         // The path of a Unix socket is limited to 108 bytes, and the directory's path may be longer.
         std::env::set_current_dir(&self.directory)?;
-        let names = (0..self.machines).map(Some).chain([None]);
-        let listeners: Vec<UnixListener> =
-            names.map(|name| listen(&Self::socket(Path::new(""), name))).collect::<io::Result<_>>()?;
+        let listeners = [(listen(NODES_SOCKET.as_ref())?, false), (listen(HOST_SOCKET.as_ref())?, true)];
         std::thread::scope(|scope| {
-            for (port, listener) in listeners.iter().enumerate() {
-                let fabric = &fabric;
+            for (listener, is_host) in listeners {
                 scope.spawn(move || {
-                    // A VM reconnects at each power-on.
                     for stream in listener.incoming().flatten() {
-                        let _ = serve(fabric, port, stream);
-                        *lock(&fabric.queues[port]) = None;
+                        let (port, frames) = lock(fabric).connect(is_host);
+                        scope.spawn(move || {
+                            let _ = serve(fabric, port, frames, stream);
+                            lock(fabric).disconnect(port);
+                        });
                     }
                 });
             }
@@ -133,11 +131,14 @@ fn listen(path: &Path) -> io::Result<UnixListener> {
 }
 
 /// Forwards a VM's frames until it disconnects.
-fn serve(fabric: &Fabric, port: usize, mut stream: UnixStream) -> io::Result<()> {
-    let (sender, queue) = sync_channel(MAX_QUEUED_FRAMES);
+fn serve(
+    fabric: &Mutex<Fabric>,
+    port: usize,
+    frames: Receiver<Frame>,
+    mut stream: UnixStream,
+) -> io::Result<()> {
     let out = stream.try_clone()?;
-    std::thread::spawn(move || send(out, &queue));
-    *lock(&fabric.queues[port]) = Some(sender);
+    std::thread::spawn(move || send(out, &frames));
     loop {
         let mut length = [0; 4];
         stream.read_exact(&mut length)?;
@@ -147,7 +148,7 @@ fn serve(fabric: &Fabric, port: usize, mut stream: UnixStream) -> io::Result<()>
         }
         let mut frame = vec![0; length];
         stream.read_exact(&mut frame)?;
-        fabric.carry(port, &frame.into());
+        lock(fabric).carry(port, &frame.into());
     }
 }
 
@@ -180,7 +181,8 @@ mod tests {
     #[test]
     fn the_host_gets_only_what_is_for_it() {
         // ports 0 to 2 are nodes, 3 is the host
-        let mut table = Table::new(3);
+        let mut table = Fabric::default();
+        let _queues = [false, false, false, true].map(|is_host| table.connect(is_host));
         assert_eq!(table.ports_for(0, &frame(ALL, A, ARP)), [1, 2, 3]);
         assert_eq!(table.ports_for(0, &frame(ALL, A, IP)), [1, 2]);
         assert_eq!(table.ports_for(0, &frame([0x01, 0, 0x5e, 0, 0, 0x12], A, IP)), [1, 2]);
@@ -196,48 +198,9 @@ mod tests {
         // nothing goes back to where it came from, and no stump of a frame goes anywhere
         assert_eq!(table.ports_for(2, &frame(B, A, IP)), Vec::<usize>::new());
         assert_eq!(table.ports_for(0, &A), Vec::<usize>::new());
-    }
-
-    #[test]
-    fn frames_go_from_socket_to_socket_also_after_a_power_cycle() {
-        let fabric: &'static Fabric = Box::leak(Box::new(Fabric {
-            table: Mutex::new(Table::new(2)),
-            queues: (0..3).map(|_| Mutex::new(None)).collect(),
-        }));
-        let connect = |port: usize| {
-            let (here, there) = UnixStream::pair().expect("a pair");
-            std::thread::spawn(move || serve(fabric, port, there));
-            while lock(&fabric.queues[port]).is_none() {
-                std::thread::yield_now();
-            }
-            here
-        };
-        let say = |stream: &mut UnixStream, frame: &[u8]| {
-            stream.write_all(&(frame.len() as u32).to_be_bytes()).expect("length");
-            stream.write_all(frame).expect("frame");
-        };
-        let hear = |stream: &mut UnixStream| {
-            let mut length = [0; 4];
-            stream.read_exact(&mut length).expect("length");
-            let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-            stream.read_exact(&mut frame).expect("frame");
-            frame
-        };
-        let (mut a, mut b) = (connect(0), connect(1));
-        say(&mut a, &frame(ALL, A, ARP));
-        assert_eq!(hear(&mut b), frame(ALL, A, ARP));
-        say(&mut b, &frame(A, B, IP));
-        assert_eq!(hear(&mut a), frame(A, B, IP));
-        drop(b);
-        *lock(&fabric.queues[1]) = None;
-        let mut b = connect(1);
-        say(&mut a, &frame(B, A, IP));
-        assert_eq!(hear(&mut b), frame(B, A, IP));
-    }
-
-    #[test]
-    fn it_is_started_by_these_arguments() {
-        let switch = Switch { directory: "/s/switch".into(), machines: 2 };
-        assert_eq!(switch.args().join(" "), "switch --folder /s/switch --machines 2");
+        // B loses its power, and comes back at another port
+        table.disconnect(2);
+        let (port, _frames) = table.connect(false);
+        assert_eq!(table.ports_for(0, &frame(B, A, IP)), [1, port]);
     }
 }

@@ -4,17 +4,20 @@
 
 use std::collections::BTreeMap;
 
+use crate::client::connector;
 use crate::client::node_api::{NodeError, Runner};
 use crate::commands::flags::hypervisor::TargetFlag;
 use crate::commands::flags::{ClusterFile, Context, SecretsFlags};
 use crate::console::{self, Console};
 use crate::hypervisor::{self, Deletion, Event, Found, HypervisorError, Inventory, Power, Site};
+use crate::local;
 use crate::project::cluster_file::{Cluster, Node};
 use crate::project::secrets::{Expired, Secrets};
 use model::error::{CliError, CliResult, Diagnostic};
 use model::text::hidden::shown;
 
 const NOT_OWNED: &str = "delete the VM and its seed disk yourself: the seed still has the node's keys";
+const LOCAL: &str = "then run `kindling up` to delete the VM or container; its data disks stay";
 
 #[derive(clap::Args)]
 pub struct VmFlags {
@@ -110,7 +113,12 @@ impl Vms<'_> {
         let found = self.site.zip(self.deletions.get(node.name.as_str()).filter(|it| !it.is_empty()));
         let Some((site, deletion)) = found else {
             if !runner.dry_run && !runner.fleet.cluster.adopted {
-                runner.report(node, NOT_OWNED);
+                let state = connector::local_state();
+                if let Some(Err(error)) = state.as_ref().map(|it| local::note_removal(it, node.name.as_str()))
+                {
+                    console::warn(format!("the system disk of {} will not be deleted: {error}", node.name));
+                }
+                runner.report(node, if state.is_some() { LOCAL } else { NOT_OWNED });
             }
             return Ok(());
         };

@@ -44,44 +44,43 @@ fn line(args: &[&str]) -> Line {
     args.iter().map(|a| (*a).to_owned()).collect()
 }
 
-/// Creates a namespace with a bridge for each subnet. It routes between them, and has no route to the host.
-pub fn bridges<'n>(names: &Names, networks: impl Iterator<Item = &'n Network>) -> Vec<Line> {
+/// Creates the bridges that are not among `existing`: one for each subnet, and one without an address for each of the
+/// `additional` networks. Their namespace routes between the subnets, and has no route to the host. The commands do not
+/// disturb the nodes that are connected.
+pub fn bridges<'n>(
+    names: &Names,
+    networks: impl Iterator<Item = &'n Network>,
+    additional: usize,
+    existing: &[&str],
+) -> Vec<Line> {
     let ns = names.bridge();
     let ip = |args: &[&str]| line(&[&["ip", "-n", ns], args].concat());
     let enable =
         |path: &str| line(&["ip", "netns", "exec", ns, "sh", "-c", &format!("echo 1 >/proc/sys/net/{path}")]);
+    let create =
+        |name: &str| (!existing.contains(&name)).then(|| ip(&["link", "add", name, "up", "type", "bridge"]));
     // With forwarding, the gateway rejects packets for the internet instead of dropping them, so clients fail at once.
-    let mut lines =
-        vec![line(&["ip", "netns", "add", ns]), ip(&["link", "set", "lo", "up"]), enable("ipv4/ip_forward")];
+    let mut lines = vec![ip(&["link", "set", "lo", "up"]), enable("ipv4/ip_forward")];
     for (n, network) in networks.enumerate() {
         let (bridge, address) =
             (&format!("br{n}"), &format!("{}/{}", network.gateway, network.subnet.prefix_len()));
-        lines.extend([
-            ip(&["link", "add", bridge, "type", "bridge"]),
-            ip(&["address", "add", address, "dev", bridge]),
-            ip(&["link", "set", bridge, "up"]),
-        ]);
+        lines.extend(create(bridge));
+        lines.push(ip(&["address", "replace", address, "dev", bridge]));
         if let Some(gateway) = network.gateway6 {
             lines.extend([
                 enable("ipv6/conf/all/forwarding"),
-                ip(&["address", "add", &gateway.to_string(), "dev", bridge, "nodad"]),
+                ip(&["address", "replace", &gateway.to_string(), "dev", bridge, "nodad"]),
             ]);
             lines.extend(
                 network
                     .subnets6
                     .iter()
-                    .map(|subnet| ip(&["route", "add", &subnet.to_string(), "dev", bridge])),
+                    .map(|subnet| ip(&["route", "replace", &subnet.to_string(), "dev", bridge])),
             );
         }
     }
+    lines.extend((0..additional).filter_map(|n| create(&format!("link{n}"))));
     lines
-}
-
-/// Creates a bridge without an address for each additional network.
-pub fn additional_bridges(names: &Names, count: usize) -> Vec<Line> {
-    let bridge =
-        |n| line(&["ip", "-n", names.bridge(), "link", "add", &format!("link{n}"), "up", "type", "bridge"]);
-    (0..count).map(bridge).collect()
 }
 
 /// Returns `None` if no node uses DHCP. The server writes its leases to `directory`.

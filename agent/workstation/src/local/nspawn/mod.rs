@@ -160,14 +160,16 @@ impl Driver for Machines {
         if !bridge.exists() || !whole.exists() {
             let _ = fs::remove_file(&whole);
             remove_namespace(self.names.bridge())?;
-            let additional =
-                args::additional_bridges(&self.names, additional_networks(&self.state.plan.machines));
-            for line in args::bridges(&self.names, self.state.plan.networks()).into_iter().chain(additional) {
-                tools::run(&line, 20)?;
-            }
-            self.state_directory.write_file(&whole, b"")?;
+            tools::run(&["ip", "netns", "add", self.names.bridge()], 20)?;
             process::kill_all(&self.state_directory, Owner::Forwarder)?;
             process::kill_all(&self.state_directory, Owner::DhcpServer)?;
+            self.state_directory.write_file(&whole, b"")?;
+        }
+        let links = tools::run(&["ip", "-n", self.names.bridge(), "-brief", "link", "show"], 20)?.stdout;
+        let existing = Vec::from_iter(links.lines().filter_map(|line| line.split_whitespace().next()));
+        let additional = additional_networks(&self.state.plan.machines);
+        for line in args::bridges(&self.names, self.state.plan.networks(), additional, &existing) {
+            tools::run(&line, 20)?;
         }
         self.start_dhcp_server()?;
         let api = &self.state.plan.api;
@@ -232,7 +234,7 @@ impl Driver for Machines {
     }
 
     fn is_on(&self, machine: &Machine) -> bool {
-        !process::find(&self.state_directory, Owner::Machine(&machine.name)).is_empty()
+        process::is_on(&self.state_directory, &machine.name)
     }
 
     fn status(&self, machine: &Machine) -> Option<Status> {

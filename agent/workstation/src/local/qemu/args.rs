@@ -110,11 +110,11 @@ pub fn machine(machine: &Machine, uuid: &str, accelerator: Accelerator, firmware
     args.add("-device", "virtio-blk-pci,drive=seed");
     args.add(
         "-netdev",
-        format!("stream,id=net,server=off,addr.type=unix,addr.path=switch/{}.sock", machine.index),
+        format!("stream,id=net,server=off,addr.type=unix,addr.path={}", socket(machine, None)),
     );
     args.add("-device", format!("virtio-net-pci,netdev=net,mac={}", machine.mac));
     for Nic { mac, network, .. } in &machine.nics {
-        let socket = format!("{}/{}.sock", switch_directory(Some(*network)), machine.index);
+        let socket = socket(machine, Some(*network));
         args.add("-netdev", format!("stream,id=link{network},server=off,addr.type=unix,addr.path={socket}"));
         args.add("-device", format!("virtio-net-pci,netdev=link{network},mac={mac}"));
     }
@@ -196,6 +196,11 @@ pub fn data_disk(file: &Path, disk: &Disk) -> Vec<String> {
 /// The path of a data disk in the state directory.
 pub fn data_file(machine: &Machine, disk: &Disk) -> String {
     format!("{}/{DATA_DISK_PREFIX}{}.qcow2", directory(machine), disk.serial)
+}
+
+/// The path through which a VM connects to the switch of a network.
+pub fn socket(machine: &Machine, network: Option<usize>) -> String {
+    format!("{}/{}.sock", switch_directory(network), machine.index)
 }
 
 /// The directory with the sockets of an additional network or, with `None`, of the main network.

@@ -6,7 +6,7 @@ pub mod args;
 pub mod host;
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::local::driver::Driver;
 use crate::local::machine::{Machine, additional_networks};
 use crate::local::process::{self, Daemon, Owner};
 use crate::local::state::{State, StateDirectory};
-use crate::local::switch::Switch;
+use crate::local::switch::{HOST_SOCKET, NODES_SOCKET, Switch};
 use crate::local::{UpError, forward, tools};
 use ::host::poll::Poller;
 use model::digest::hex;
@@ -49,18 +49,40 @@ impl Qemu {
         process::start(&self.state_directory, owner, &daemon)
     }
 
+    fn switch_directory(&self, network: Option<usize>) -> PathBuf {
+        self.state_directory.root().join(args::switch_directory(network))
+    }
+
+    /// Starts the switches that are missing. Those that run keep their VMs.
+    fn start_switches(&self) -> Result<(), UpError> {
+        let networks = || [None].into_iter().chain((0..).map(Some));
+        let has_socket = |network: &Option<usize>| self.switch_directory(*network).join(HOST_SOCKET).exists();
+        let mut started = Vec::from_iter(networks().take_while(has_socket));
+        if process::find(&self.state_directory, Owner::Switch).len() != started.len() {
+            // The gateway does not reconnect to a new switch.
+            process::kill_all(&self.state_directory, Owner::Forwarder)?;
+            process::kill_all(&self.state_directory, Owner::Switch)?;
+            // A socket that a killed switch left would look like one that is served.
+            while let Some(directory) = started.pop().map(|network| self.switch_directory(network)) {
+                fs::remove_dir_all(&directory)
+                    .map_err(|error| UpError::file("remove", &directory, &error))?;
+            }
+        }
+        let wanted = networks().take(1 + additional_networks(&self.state.plan.machines));
+        wanted.skip(started.len()).try_for_each(|network| self.start_switch(network))
+    }
+
     fn start_switch(&self, network: Option<usize>) -> Result<(), UpError> {
-        let directory = self.state_directory.root().join(args::switch_directory(network));
-        // A socket that a killed switch left would look like one that is served.
+        let directory = self.switch_directory(network);
         let _ = fs::remove_dir_all(&directory);
         self.state_directory.create_directory(&directory)?;
-        let switch = Switch { directory: directory.clone(), machines: self.state.plan.machines.len() };
+        let switch = Switch { directory: directory.clone() };
         let args = [vec![tools::text(&self.program)], switch.args()].concat();
         let log = self.log_of("switch.log");
         self.start(Owner::Switch, args, log.clone())?;
         let poller = Poller::new(Duration::from_secs(20), Duration::from_millis(10));
         // The switch creates the host's socket last.
-        while !Switch::socket(&directory, None).exists() {
+        while !directory.join(HOST_SOCKET).exists() {
             if process::is_gone(&self.state_directory, Owner::Switch) || !poller.again() {
                 return Err(UpError::new(
                     format!("the virtual network switch did not start: {}", process::tail(&log, 5).join(" ")),
@@ -119,16 +141,7 @@ impl Driver for Qemu {
 
     fn network_up(&self) -> Result<(), UpError> {
         let listen = ([127, 0, 0, 1], self.state.port).into();
-        // The gateway does not reconnect to a new switch.
-        let additional = additional_networks(&self.state.plan.machines);
-        if process::find(&self.state_directory, Owner::Switch).len() <= additional {
-            process::kill_all(&self.state_directory, Owner::Forwarder)?;
-            process::kill_all(&self.state_directory, Owner::Switch)?;
-            [None]
-                .into_iter()
-                .chain((0..additional).map(Some))
-                .try_for_each(|network| self.start_switch(network))?;
-        }
+        self.start_switches()?;
         // The gateway of an earlier release has no monitor.
         if !self.state_directory.root().join(GATEWAY_SOCKET).exists() {
             process::kill_all(&self.state_directory, Owner::Forwarder)?;
@@ -141,7 +154,21 @@ impl Driver for Qemu {
         forward::wait_until_it_listens(&self.state_directory, listen, &log)
     }
 
-    fn plug_in(&self, _machine: &Machine) -> Result<(), UpError> {
+    /// Links the VM's socket paths to the switches. A switch of an earlier release has a socket for each VM instead.
+    fn plug_in(&self, machine: &Machine) -> Result<(), UpError> {
+        for network in [None].into_iter().chain(machine.nics.iter().map(|nic| Some(nic.network))) {
+            let socket = self.state_directory.root().join(args::socket(machine, network));
+            if socket.exists() {
+                continue;
+            }
+            if !self.switch_directory(network).join(NODES_SOCKET).exists() {
+                return Err(UpError::new(
+                    format!("the running network switch has no port for {}", machine.name),
+                    "run `kindling down --keep`, which keeps all disks, and then `kindling up`",
+                ));
+            }
+            symlink(NODES_SOCKET, &socket).map_err(|error| UpError::file("create", &socket, &error))?;
+        }
         Ok(())
     }
 
@@ -169,7 +196,7 @@ impl Driver for Qemu {
     }
 
     fn is_on(&self, machine: &Machine) -> bool {
-        !process::find(&self.state_directory, Owner::Machine(&machine.name)).is_empty()
+        process::is_on(&self.state_directory, &machine.name)
     }
 
     fn status(&self, _machine: &Machine) -> Option<Status> {
