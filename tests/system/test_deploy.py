@@ -24,7 +24,7 @@ def replace(vcenter, node):
     plan, *_, result = vcenter.kindling.json_lines("node", "replace", node, *WAIT)
     after = assert_deployed(vcenter, SMALL)[f"prod-{node}"]
     assert result["state"] == "done"
-    assert after["config"]["instanceUuid"] != before["config"]["instanceUuid"]
+    assert after["self"] != before["self"]
     assert data_disks(after) == data_disks(before)
     return "\n".join(plan["messages"])
 

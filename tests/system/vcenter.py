@@ -27,7 +27,7 @@ class Vcenter:
         self._hardware = hardware
         declared = json.loads((hardware.directory / "seeds/inventory.json").read_text())["nodes"]
         self._nodes = {f"prod-{name}": Node(hardware, name, node["role"], "") for name, node in declared.items()}
-        # For each container: the UUID of the VM for which it runs, and the data disks whose content it has.
+        # For each container: the VM for which it runs, and the data disks whose content it has.
         self._running, self._data_disks = {}, {}
         self._environment = {
             "PATH": f"{tools}:{os.environ['PATH']}",
@@ -62,7 +62,8 @@ class Vcenter:
         """Makes each container's power that of its VM, and powers off the VM of a container that has stopped."""
         if (vms := self.vms()) is None:
             return
-        wanted = {name: vm["config"]["instanceUuid"] for name, vm in vms.items() if vm["runtime"]["powerState"] == "poweredOn"}
+        # vcsim derives a VM's UUID from its path, so only the reference tells it from its predecessor.
+        wanted = {name: vm["self"] for name, vm in vms.items() if vm["runtime"]["powerState"] == "poweredOn"}
         for name, node in self._nodes.items():
             if name in self._running and self._running[name] != wanted.get(name):
                 node.power("off")

@@ -372,8 +372,10 @@ impl Flags {
         }
         let origin = self.secrets.origin(&access.file, access.kubeconfig.as_deref());
         seeds::write_from(&origin, cluster, &secrets, out, Some(name), self.target, false)?;
+        let is_deployed = cluster.vsphere.is_some() || cluster.libvirt.is_some();
+        let deploy = if is_deployed { ", or run `kindling deploy`" } else { "" };
         self.launch.console().print(format!(
-            "{name}: wrote its seed to {}; boot the node with that seed",
+            "{name}: wrote its seed to {}; boot the node with that seed{deploy}",
             out.join(name).display()
         ));
         Ok(())

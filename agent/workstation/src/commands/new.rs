@@ -54,7 +54,7 @@ impl Options {
              1. back up the secrets file, and keep it private\n  \
              2. in cluster.toml, set the addresses and a `name` that no other cluster has, and run `kindling check`\n  \
              3. bake the node image as root with `kindling image build`\n  \
-             4. write the seeds with `kindling render`"
+             4. on vSphere or libvirt, run `kindling deploy`; elsewhere, write the seeds with `kindling render`"
         );
         Ok(Exit::Done)
     }

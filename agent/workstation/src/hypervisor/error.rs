@@ -52,7 +52,8 @@ impl HypervisorError {
 
 fn list(problems: &[Problem], outcome: &str) -> String {
     if let [problem] = problems {
-        return format!("{}; {outcome}", problem.cause);
+        let cause = &problem.cause;
+        return if cause.contains(outcome) { cause.clone() } else { format!("{cause}; {outcome}") };
     }
     let lines = problems.iter().map(|it| format!("\n- {}\n  remedy: {}", it.cause, it.remedy));
     format!("{} errors; {outcome}:{}", problems.len(), String::from_iter(lines))

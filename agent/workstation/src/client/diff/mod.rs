@@ -72,14 +72,19 @@ pub struct Missing {
 impl Diff {
     /// Starts with a note for each table that no node can compare.
     pub fn new(cluster: &Cluster) -> Self {
+        let replace = "`kindling deploy --dry-run` compares their sizes, and `kindling node replace NODE` creates one again";
         let tables = [
-            ("vsphere", cluster.vsphere.is_some()),
-            ("libvirt", cluster.libvirt.is_some()),
-            ("proxmox", cluster.proxmox.is_some()),
+            ("vsphere", cluster.vsphere.is_some(), replace),
+            ("libvirt", cluster.libvirt.is_some(), replace),
+            (
+                "proxmox",
+                cluster.proxmox.is_some(),
+                "change them in the hypervisor, after `kindling node shutdown NODE`",
+            ),
         ];
-        let notes = tables.into_iter().filter(|(_, is_set)| *is_set).map(|(table, _)| {
-            format!("[{table}] is not applied to existing VMs: change them in the hypervisor, after `kindling node shutdown NODE`")
-        });
+        let tables = tables.into_iter().filter(|(_, is_set, _)| *is_set);
+        let notes =
+            tables.map(|(table, _, remedy)| format!("[{table}] is not applied to existing VMs: {remedy}"));
         let has_links = cluster.network.subnets.iter().any(|it| it.link.is_some() || it.vlan.is_some());
         let describes_vm = |node: &Node| {
             node.size != OwnSize::default()

@@ -88,7 +88,7 @@ pub fn summary(result: &Result<NodeStatus, NodeError>) -> String {
     match status.agent {
         _ if !parts.is_empty() => shown(&parts.join("; ")),
         Some(State::Done) => "ready".into(),
-        Some(_) => "the agent is starting".into(),
+        Some(_) => "the agent is running".into(),
         None => "the agent is not running".into(),
     }
 }

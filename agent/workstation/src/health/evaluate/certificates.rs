@@ -152,7 +152,7 @@ impl Evaluator<'_> {
                 Some(ends) => format!("bootstrap token {} expires in {} h", token.id, (ends - self.observed.now).whole_hours()),
                 None => format!("bootstrap token {} never expires: after all nodes have joined, run `kubectl -n kube-system delete secret bootstrap-token-{}`", token.id, token.id),
             },
-            None => "no valid bootstrap token exists: `kindling render --node NAME` creates a token when you add a node".into(),
+            None => "no valid bootstrap token exists: `kindling deploy` and `kindling render --node NAME` create one for a new node".into(),
         });
     }
 }
