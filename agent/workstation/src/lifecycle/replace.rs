@@ -40,7 +40,7 @@ impl Departure<'_> {
             return Err(NodeError::failed(
                 node,
                 "this is the only control plane node, so its successor would have no cluster to join",
-                "add another control plane node with `kindling deploy` first. If this node is dead, use `kindling restore`",
+                "add another control plane node with `kindling deploy` first. If this node is dead, restore a snapshot on new disks: see docs/backup-and-restore.md",
             ));
         }
         if node.role == fleet.cluster.etcd_role() {
