@@ -4,101 +4,22 @@ import itertools
 import json
 import os
 import shutil
-import subprocess
-from pathlib import Path
-from xml.etree import ElementTree
 
 import pytest
-from commands import eventually, run
+from commands import run
+from libvirtd import FOLDER, running
 from project import DISK, Recorder, node
 
-VIRSH = shutil.which("virsh")
-FOLDER = "/var/lib/libvirt/it's a&b"
 TABLE = f'libvirt.folder = "{FOLDER}"\nlibvirt.bridge = "br0"\nlibvirt.emulate = true\nlibvirt.memory_mb = 2048\n'
 HOSTS = 'libvirt.hosts = { kvm1 = "qemu+ssh://kvm1/system", kvm2 = "qemu+ssh://kvm2/system" }\n'
 ONE = TABLE + node("cp1", 11, DISK)
 CHANGES = r"(define|create|upload|delete|autostart|metadata|detach|start|destroy)"
 
-# Each host has its own mount namespace, so the workstation sees none of its files.
-HOST = """
-for directory in /run /etc/libvirt /var/lib/libvirt /var/log/libvirt /var/cache/libvirt; do
-    mkdir -p $directory && mount -t tmpfs tmpfs $directory
-done
-mkdir /run/sshd
-cat >/etc/libvirt/qemu.conf <<END
-user = "root"
-group = "root"
-security_driver = "none"
-cgroup_controllers = []
-namespaces = []
-stdio_handler = "file"
-END
-echo 'auth_unix_rw = "none"' >/etc/libvirt/libvirtd.conf
-libvirtd &
-exec /usr/sbin/sshd -D -e -f /dev/null -h $1/key -o ListenAddress=127.0.0.1:$2 -o AuthorizedKeysFile=$1/key.pub -o StrictModes=no \
-    -o MaxStartups=100
-"""
-CLIENT = """Host kvm1
-Port 2201
-Host kvm2
-Port 2202
-Host *
-HostName 127.0.0.1
-IdentityFile {directory}/key
-IdentitiesOnly yes
-UserKnownHostsFile {directory}/known_hosts
-StrictHostKeyChecking accept-new
-KexAlgorithms curve25519-sha256
-LogLevel ERROR
-"""
-
-
-class Host:
-    def __init__(self, name, directory, port):
-        with open(directory / f"{name}.log", "w") as log:
-            self.process = subprocess.Popen(["unshare", "--mount", "bash", "-ec", HOST, "-", directory, str(port)], stderr=log)
-        # A login over SSH takes a second, so most tests use this process's socket.
-        self.uri = f"qemu+unix:///system?socket=/proc/{self.process.pid}/root/run/libvirt/libvirt-sock"
-        self.folder = Path(f"/proc/{self.process.pid}/root{FOLDER}")
-
-    def __call__(self, *words, **options):
-        return run(VIRSH, "--quiet", "--connect", self.uri, *words, **options).stdout.strip()
-
-    def names(self, *flags):
-        return sorted(self("list", "--name", *(flags or ["--all"])).split())
-
-    def xml(self, name):
-        return ElementTree.fromstring(self("dumpxml", name))
-
-    def disks(self, name):
-        return [self.folder / Path(it.get("file")).name for it in self.xml(name).findall("devices/disk/source")]
-
-    def files(self):
-        """The files of the nodes, without the image."""
-        return sorted(it for it in self.folder.glob("*") if "-image-" not in it.name)
-
-    def clear(self):
-        commands = [f"{verb} {name}" for name in self.names() for verb in ("destroy", "undefine --nvram")]
-        pools = self("pool-list", "--all", "--name").split()
-        commands += [f"{verb} {name}" for name in pools for verb in ("pool-destroy", "pool-undefine")]
-        if commands:
-            self("; ".join(commands), exit=None)
-        shutil.rmtree(self.folder, ignore_errors=True)
-
 
 @pytest.fixture(scope="session")
 def running_hosts(tmp_path_factory):
-    directory = tmp_path_factory.mktemp("hosts")
-    run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", directory / "key")
-    (directory / "config").write_text(CLIENT.format(directory=directory))
-    (directory / "ssh").write_text(f'#!/bin/sh\nexec {shutil.which("ssh")} -F {directory}/config "$@"\n')
-    (directory / "ssh").chmod(0o755)
     run("ip", "link", "add", "br0", "up", "type", "bridge")
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("PATH", str(directory), prepend=":")
-        hosts = [Host(f"kvm{n}", directory, 2200 + n) for n in (1, 2)]
-        for host in hosts:
-            eventually(lambda host=host: host("capabilities"))
+    with running(tmp_path_factory.mktemp("hosts"), 2) as hosts:
         yield hosts
 
 

@@ -27,12 +27,13 @@ need_disk() { # DIRECTORY
     return 1
 }
 
-# Installs the packages that `kindling up --driver $1` needs.
+# Installs the packages that `kindling up --driver $1` needs, or those of the tests' libvirt hosts.
 need_driver() {
     case $1 in
         qemu) image/qemu-packages >&2 ;;
         machines) need_packages systemd-nspawn:systemd-container ip:iproute2 && need_inotify ;;
-        *) echo "need_driver: unknown driver $1: use qemu or machines" >&2 && return 1 ;;
+        libvirt) need_driver qemu && need_packages libvirtd:libvirt-daemon-system virsh:libvirt-clients sshd:openssh-server ssh:openssh-client ;;
+        *) echo "need_driver: unknown driver $1: use qemu, machines or libvirt" >&2 && return 1 ;;
     esac
 }
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 import pytest
 from cluster import Cluster
-from commands import ROOT
+from commands import ROOT, run
 from images import bake
 
 FAILED = pytest.StashKey[bool]()
@@ -116,6 +116,21 @@ def cluster(request, clusters):
     except Exception:
         discard()
         raise
+
+
+@pytest.fixture
+def unstarted(request, clusters):
+    """A rendered cluster whose image has a disk, for a test that boots the nodes itself. Its logs stay in build/system/logs."""
+    clusters.release()
+    run(ROOT / "image/qemu-packages")
+    topology = Topology.of(request.node)
+    cluster = Cluster(topology.name, bake(topology.kubernetes, disk=True), topology.driver)
+    try:
+        cluster.render()
+        yield cluster
+        cluster.save_logs(ROOT / "build/system/logs" / request.node.name)
+    finally:
+        cluster.remove()
 
 
 @pytest.fixture

@@ -4,25 +4,15 @@ import json
 import os
 
 import pytest
-from cluster import Cluster
-from commands import ROOT, eventually, run
-from images import bake
+from commands import eventually, run
 
 BOOT_SECONDS = 1200
 
 
 @pytest.fixture
-def vm(request, clusters):
-    clusters.release()
-    [topology] = request.node.get_closest_marker("topology").args
-    cluster = Cluster(topology, bake(disk=True), "qemu")
-    try:
-        cluster.render()
-        cluster.up("--prepare")
-        yield next(node for node in cluster.nodes if node.role == "load-balancer")
-        cluster.save_logs(ROOT / "build/system/damaged-disk")
-    finally:
-        cluster.remove()
+def vm(unstarted):
+    unstarted.up("--prepare")
+    return next(node for node in unstarted.nodes if node.role == "load-balancer")
 
 
 def boot(vm):
