@@ -22,8 +22,6 @@ class Topology:
     kubernetes: str = ""
     # The optional add-ons whose images are baked in, separated by spaces.
     addons: str = ""
-    # If false, the nodes are only prepared, and the test powers them on.
-    starts: bool = True
 
     @classmethod
     def of(cls, item):
@@ -44,15 +42,12 @@ class Clusters:
             options = {"ADDONS": topology.addons} if topology.addons else {}
             image = bake(topology.kubernetes, disk=topology.driver == "qemu", **options)
             self.topology, self.current = topology, Cluster(topology.name, image, topology.driver)
-            if self.keep and topology.starts and self.current.exists():
+            if self.keep and self.current.exists():
                 self.current.wait_until_healthy()
-            elif topology.starts:
+            else:
                 self.current.render()
                 self.current.up()
                 self.current.kindling("status")
-            else:
-                self.current.render()
-                self.current.up("--prepare")
         return self.current
 
     def release(self):

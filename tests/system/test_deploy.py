@@ -99,11 +99,11 @@ def destroy(vcenter):
     assert kindling.json_lines("destroy", "--dry-run")[0]["data_disks"] == []
 
 
-@pytest.mark.topology("vsphere", starts=False)
-@pytest.mark.consumes_cluster
+@pytest.mark.topology("vsphere")
 @pytest.mark.timeout(2400)
-def test_cluster_is_deployed_resized_replaced_and_destroyed(cluster):
-    with simulated(cluster) as vcenter:
+def test_cluster_is_deployed_resized_replaced_and_destroyed(unstarted):
+    unstarted.up("--prepare")
+    with simulated(unstarted) as vcenter:
         deploy(vcenter)
         grow_and_shrink_the_pool(vcenter)
         replace_a_worker_with_volumes(vcenter)

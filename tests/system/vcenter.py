@@ -112,7 +112,7 @@ def simulated(hardware):
     tools, stop = Path(run("tests/hypervisor/build-vcsim", cwd=ROOT).stdout.strip()), threading.Event()
 
     def follow(vcenter):
-        while not stop.wait(POLL_SECONDS):
+        while not stop.wait(2 * POLL_SECONDS):
             vcenter.follow()
 
     with subprocess.Popen([*hardware.gateway, tools / "vcsim"], stdout=subprocess.PIPE, text=True) as simulator:
