@@ -1,6 +1,7 @@
 //! Renders fresh seeds for new VMs. They stay in memory, and those of a cluster that has run can only join it.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::time::Duration;
 
 use time::OffsetDateTime;
@@ -173,14 +174,13 @@ impl<'a> SeedSource<'a> {
         let follower =
             Follower { cluster_file, seen, access: &self.api, console: self.console, is_rescue: false };
         for node in nodes {
-            let is_worker = node.role == RoleName::Worker;
-            if !prepared.inputs.contains_key(&is_worker) {
+            if let Entry::Vacant(entry) = prepared.inputs.entry(node.role == RoleName::Worker) {
                 let (mut cluster, mut secrets) = (self.cluster.clone(), self.secrets.clone());
                 cluster.is_running = life != Life::New;
                 if life == Life::Running {
                     follower.follow(&mut cluster, &mut secrets, node, version)?;
                 }
-                prepared.inputs.insert(is_worker, (cluster, secrets));
+                entry.insert((cluster, secrets));
             }
         }
         Ok(prepared)
