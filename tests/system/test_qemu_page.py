@@ -19,7 +19,7 @@ PROGRESS = re.compile(r"kindling\[\d+/\d+\] ca: done")
 @pytest.mark.timeout(2 * BOOT_SECONDS)
 def test_commands_of_the_page_boot_a_node_from_its_seed(unstarted, tmp_path):
     blocks = [textwrap.dedent(text) for text in re.findall(r"```\w+\n(.*?) *```", PAGE, re.DOTALL)]
-    cluster_file, preparation, boot, _ = blocks
+    cluster_file, preparation, boot, _, _ = blocks
     if run("bash", "-c", ". tests/lib/kvm.sh && kvm_works", cwd=ROOT, exit=None).returncode:
         boot = boot.replace(*re.search(r"Replace `(-accel .*)` with\s+`(.*)`", PAGE).groups())
 
