@@ -26,7 +26,7 @@ pub struct BuildOptions {
     file: ClusterFile,
     #[command(flatten)]
     table: flags::Table<true>,
-    /// Also package the disk for vSphere, as kindling.ova [default: if the cluster file has [vsphere]]
+    /// Also package the disk for vSphere, as kindling.ova [default: if the cluster file is for vSphere]
     #[arg(long, conflicts_with = "tree-only")]
     ova: bool,
     /// Check the options and print the image's version; write only to the cache

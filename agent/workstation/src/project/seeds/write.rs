@@ -25,7 +25,7 @@ pub fn write(
     write_from(&Origin::default(), cluster, secrets, directory, only, target, dry_run)
 }
 
-/// Like [`write`], and tells the hypervisor's script which files the command has read.
+/// Like [`write()`], and tells the hypervisor's script which files the command has read.
 pub fn write_from(
     origin: &Origin,
     cluster: &Cluster,
