@@ -30,7 +30,12 @@ use workstation::project::cluster_file::Cluster;
 use workstation::project::cluster_file::schema;
 
 /// Blocks that cannot be checked: document, first line, why.
-const UNCHECKED: [(&str, &str, &str); 4] = [
+const UNCHECKED: [(&str, &str, &str); 5] = [
+    (
+        "docs/qemu.md",
+        "kindling[1/23] preflight: unchanged (0.1 s)",
+        "tests/system/test_qemu_page.py waits for its last line",
+    ),
     (
         "docs/adopt.md",
         "migration: 6 node(s) left: w1, lb1, lb2, cp1, cp2, cp3",

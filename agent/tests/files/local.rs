@@ -113,9 +113,12 @@ impl Drop for Local {
 /// Whether a broadcast from one port arrives at another. The switch may not have accepted both yet.
 fn are_connected(from: &mut UnixStream, to: &mut UnixStream) -> bool {
     let frame = [&[0, 0, 0, 14][..], &[0xff; 6], &[0x52, 0x54, 0, 0, 0, 1], &[8, 0]].concat();
-    let mut received = vec![0; frame.len()];
-    (0..100).any(|_| from.write_all(&frame).and_then(|()| to.read_exact(&mut received)).is_ok())
-        && received == frame
+    let mut received = Vec::new();
+    (0..100).any(|_| {
+        // The read ends with its timeout. It also returns the gateway's ARP requests.
+        _ = from.write_all(&frame).and_then(|()| to.read_to_end(&mut received));
+        received.windows(frame.len()).any(|it| it == frame)
+    })
 }
 
 #[test]

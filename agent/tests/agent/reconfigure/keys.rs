@@ -100,9 +100,10 @@ fn every_key_of_the_schema_has_a_sample_or_is_refused_without_a_node() {
         // Only `check` and `status` read this key.
         _ => key != "security.ignore_network_policies",
     };
+    let of_networks = networks::keys().filter(needs_sample);
     assert_eq!(
         BTreeSet::from_iter(keys.filter(needs_sample)),
-        SAMPLES.iter().map(|row| row.0.to_owned()).chain(features::keys()).chain(networks::keys()).collect()
+        SAMPLES.iter().map(|row| row.0.to_owned()).chain(features::keys()).chain(of_networks).collect()
     );
 }
 
