@@ -2,6 +2,7 @@
 
 import os
 import pathlib
+import re
 import subprocess
 import tempfile
 import time
@@ -56,6 +57,15 @@ class Site:
         return seconds
 
 
+def import_template(site: Site) -> None:
+    """Imports the OVA's descriptor with an empty disk."""
+    site.run("qemu-img", "create", "-f", "vmdk", "-o", "subformat=streamOptimized", "kindling.vmdk", "20G")
+    values = {"VMDK_BYTES": os.path.getsize(f"{site.directory}/kindling.vmdk"), "CAPACITY": 20 << 30, "OS_ID": 96}
+    descriptor = pathlib.Path("image/ovf/kindling.ovf").read_text().replace("@OS_TYPE@", "debian10_64Guest")
+    pathlib.Path(site.directory, "kindling.ovf").write_text(re.sub(r"@(\w+)@", lambda it: str(values.get(it[1], 0)), descriptor))
+    site.run("govc", "import.ovf", "-name", "template", "-ds", "LocalDS_0", "-pool", "/DC0/host/DC0_C0/Resources", "kindling.ovf")
+
+
 @contextmanager
 def site(kindling: str, vms: int, clone_seconds: int) -> Iterator[Site]:
     tools = output("tests/hypervisor/build-vcsim")
@@ -75,8 +85,7 @@ def site(kindling: str, vms: int, clone_seconds: int) -> Iterator[Site]:
             result = Site(directory, simulator.pid, environment)
             result.run(kindling, "new", ".")
             pathlib.Path(directory, "cluster.toml").write_text(CLUSTER_FILE.format(workers=vms - 3))
-            placement = ["-ds", "LocalDS_0", "-pool", "/DC0/host/DC0_C0/Resources", "-net", "VM Network"]
-            result.run("govc", "vm.create", "-on=false", "-disk", "20G", "-disk.controller", "pvscsi", *placement, "template")
+            import_template(result)
             yield result
         finally:
             simulator.terminate()
