@@ -13,6 +13,7 @@ mod inventory;
 mod libvirt;
 mod lineage;
 mod mark;
+mod parallel;
 mod plan;
 mod replace;
 mod site;

@@ -1,7 +1,5 @@
 //! Connects a cluster with its hypervisor, and runs steps for many VMs at once.
 
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use serde::Serialize;
@@ -10,12 +8,11 @@ use super::driver::Hypervisor;
 use super::error::{HypervisorError, Problem};
 use super::inventory::Inventory;
 use super::lineage::Lineage;
+use super::parallel;
 use crate::project::cluster_file::Cluster;
 use crate::project::secrets::Secrets;
 use crate::project::seeds::hypervisor::Target;
 
-/// vCenter runs up to eight clones for each host, and queues the others.
-const MAX_PARALLEL: usize = 8;
 const POWER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Scripts match on these values, so they must not be renamed.
@@ -77,19 +74,9 @@ pub(super) fn each<'i, T: Sync, R: Send + Sync>(
     items: &'i [T],
     work: impl Fn(&'i T) -> Result<R, HypervisorError> + Sync,
 ) -> (Vec<R>, Vec<Problem>) {
-    let (next, results) = (AtomicUsize::new(0), Vec::from_iter(items.iter().map(|it| (it, OnceLock::new()))));
-    std::thread::scope(|scope| {
-        for _ in 0..items.len().min(MAX_PARALLEL) {
-            scope.spawn(|| {
-                while let Some((item, result)) = results.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    result.get_or_init(|| work(item));
-                }
-            });
-        }
-    });
     let (mut values, mut problems) = (Vec::new(), Vec::new());
-    for (_, result) in results {
-        match result.into_inner().expect("every item has been visited") {
+    for result in parallel::map(items, work) {
+        match result {
             Ok(value) => values.push(value),
             Err(error) => problems.extend(error.into_problems()),
         }

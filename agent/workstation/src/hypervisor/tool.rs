@@ -18,7 +18,6 @@ pub const CHANGE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// The deadline of a call that copies a disk.
 pub const COPY_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-const MAX_PARALLEL_QUERIES: usize = 8;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ToolError {
@@ -78,15 +77,6 @@ pub fn one_line(stderr: &str) -> String {
     let lines =
         stderr.lines().map(|line| line.trim_start_matches("govc:").trim_start_matches("error:").trim());
     Vec::from_iter(lines.filter(|line| !line.is_empty())).join("; ")
-}
-
-/// Runs one query for each item, several at a time, and returns the results in order.
-pub fn query_each<T: Sync, R: Send>(items: &[T], query: impl Fn(&T) -> R + Sync) -> Vec<R> {
-    let chunks = items.chunks(items.len().div_ceil(MAX_PARALLEL_QUERIES).max(1));
-    thread::scope(|scope| {
-        let threads = Vec::from_iter(chunks.map(|it| scope.spawn(|| Vec::from_iter(it.iter().map(&query)))));
-        threads.into_iter().flat_map(|it| it.join().expect("a query does not panic")).collect()
-    })
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use super::image;
 use super::virsh::{Result, Virsh};
 use crate::hypervisor::driver::{Change, NewVm};
 use crate::hypervisor::error::Problem;
-use crate::hypervisor::tool::query_each;
+use crate::hypervisor::parallel;
 use crate::project::cluster_file::placement::Link;
 
 /// What an overlay uses soon after the first boot.
@@ -41,7 +41,7 @@ impl Libvirt<'_> {
             let results = [self.check_host(virsh, &vms), self.check_storage(virsh, &vms, change, file_bytes)];
             results.into_iter().flat_map(|it| it.unwrap_or_else(|error| error.into_problems())).collect()
         };
-        problems.extend(query_each(&self.hosts, of_host).into_iter().flatten());
+        problems.extend(parallel::map(&self.hosts, of_host).into_iter().flatten());
         problems.dedup();
         problems
     }

@@ -19,7 +19,7 @@ use host::poll::Poller;
 use super::driver::{Change, Hypervisor, Image, NewVm};
 use super::error::{HypervisorError, Problem};
 use super::mark::Mark;
-use super::tool::query_each;
+use super::parallel;
 use super::vm::{AttachedDisk, DataDisk, Details, DiskKind, Listing, Power, Vm};
 use crate::project::seeds::seed::Seed;
 use domain::{Domain, set_mark};
@@ -33,7 +33,7 @@ const UNPLUG_TIMEOUT: Duration = Duration::from_secs(60);
 impl Hypervisor for Libvirt<'_> {
     fn list(&self) -> Result<Listing> {
         let mut all = Listing::default();
-        for result in query_each(&self.hosts, |virsh| self.list_host(virsh)) {
+        for result in parallel::map(&self.hosts, |virsh| self.list_host(virsh)) {
             match result {
                 Ok(listing) => merge(&mut all, listing),
                 Err(error) if self.hosts.len() == 1 => return Err(error),

@@ -6,7 +6,8 @@ use super::inventory::Inventory;
 use super::machine::{Disk, Machine};
 use crate::hypervisor::disk_name::DiskName;
 use crate::hypervisor::error::{HypervisorError, Problem};
-use crate::hypervisor::tool::{COPY_TIMEOUT, query_each};
+use crate::hypervisor::parallel;
+use crate::hypervisor::tool::COPY_TIMEOUT;
 use crate::hypervisor::vm::{DataDisk, DiskKind};
 use crate::project::cluster_file::Cluster;
 use crate::project::seeds::hypervisor::{VmDisk, VmSpec};
@@ -46,7 +47,7 @@ impl DataDisks<'_> {
         );
         let (mut disks, mut gaps) = (Vec::new(), Vec::new());
         for (datastore, files) in
-            datastores.iter().zip(query_each(&datastores, |it| self.files(self.inventory.name(it))))
+            datastores.iter().zip(parallel::map(&datastores, |it| self.files(self.inventory.name(it))))
         {
             let name = self.inventory.name(datastore);
             let disk = |file: String| {
