@@ -45,13 +45,10 @@ build: ## Build kindling and the node agent in target/release
 tools: ## Check that the Rust toolchain is installed
 	@image/cargo --version
 
-.PHONY: demo-build test-build node-build
+.PHONY: test-build
 # The demo and the tests share one debug binary, which serves both as the workstation's and as the image's agent.
-demo-build: test-build
 test-build:
 	image/build debug
-node-build:
-	image/build node
 
 .PHONY: image
 image: build ## Bake the node image into build/image/DISTRO (root)
@@ -122,7 +119,7 @@ e2e-upgrade: test-build ## Upgrade a cluster in QEMU to the next minor version, 
 	tests/suite --group $@
 
 .PHONY: e2e-released
-e2e-released: test-build ## Upgrade a cluster of each released commit to the current image, and roll it back (root)
+e2e-released: test-build ## Upgrade a cluster of the last release to the current image, and roll it back (root)
 	tests/suite --group $@
 
 .PHONY: conformance

@@ -22,10 +22,6 @@ use workstation::commands::flags::{ClusterAccess, in_cluster_directory, is_clust
     about = "Create and operate highly available Kubernetes clusters from one cluster file and an immutable node image"
 )]
 pub struct Cli {
-    /// Released versions accept this flag with every command. The commands that use it show it in their help.
-    #[cfg(feature = "workstation")]
-    #[arg(long, global = true, hide = true, value_name = "FILE")]
-    age_identity: Option<std::path::PathBuf>,
     /// Connect to the cluster through this proxy: socks5://HOST:PORT or http://HOST:PORT [default: $KINDLING_PROXY]
     #[cfg(feature = "workstation")]
     #[arg(long, global = true, value_name = "URL", display_order = 899)]
@@ -192,25 +188,12 @@ fn is_about_cluster(access: &ClusterAccess, node_flag: Option<&str>) -> Result<b
 
 /// Runs the commands of the workstation, and passes the others on to [`run_on_node`].
 #[cfg(feature = "workstation")]
-fn run(cli: Cli) -> CliResult {
-    let reads_secrets = match &cli.command {
-        Command::Workstation(command) => command.reads_secrets(),
-        Command::Apply { remote, .. } => remote.is_given() || in_cluster_directory(),
-        Command::Plan(plan) => plan.target.reads_secrets(),
-        Command::Snapshot { what } => matches!(what, Snapshot::Workstation(_)),
-        Command::Restore { .. } => true,
-        _ => false,
-    };
-    if cli.age_identity.is_some() && !reads_secrets {
-        model::eprintln!(
-            "kindling: warning: --age-identity has no effect: this command reads no secrets file"
-        );
-    }
+fn run(cli: Cli, matches: &clap::ArgMatches) -> CliResult {
     if !matches!(&cli.command, Command::Workstation(command) if command.has_download_proxy()) {
         workstation::client::connector::install(cli.proxy.as_deref())?;
     }
     let cx = workstation::commands::flags::Context {
-        age_identity: cli.age_identity,
+        age_identity: workstation::commands::flags::AgeIdentity::of(matches),
         command_line: command,
         image_sources: include_bytes!(concat!(env!("OUT_DIR"), "/sources.tar")),
     };
@@ -293,7 +276,7 @@ fn run(cli: Cli) -> CliResult {
 }
 
 #[cfg(not(feature = "workstation"))]
-fn run(cli: Cli) -> CliResult {
+fn run(cli: Cli, _: &clap::ArgMatches) -> CliResult {
     run_on_node(cli.command)
 }
 
@@ -315,19 +298,18 @@ fn run_on_node(command: Command) -> CliResult {
 }
 
 fn parse_and_run() -> CliResult {
-    let cli = command().try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)).unwrap_or_else(
-        |mut error| {
-            help::suggest_command(&mut error);
-            if error.use_stderr() {
-                json_failure::of_usage(&error);
-            }
-            error.exit()
-        },
-    );
+    let parse = |matches| Ok((Cli::from_arg_matches(&matches)?, matches));
+    let (cli, matches) = command().try_get_matches().and_then(parse).unwrap_or_else(|mut error| {
+        help::suggest_command(&mut error);
+        if error.use_stderr() {
+            json_failure::of_usage(&error);
+        }
+        error.exit()
+    });
     if cli.verbose {
         node::system::console::enable_debug_log();
     }
-    run(cli)
+    run(cli, &matches)
 }
 
 pub fn main() {

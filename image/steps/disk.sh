@@ -75,7 +75,7 @@ publish() {
     tree_is_used || rm -rf "$OUT"/old "$OUT"/old-*
     [[ -d $new ]] || return 0
     # Of the disk before this one: another root, or a kernel with another signature.
-    rm -rf "$OUT"/{update,update-xz}
+    rm -rf "$OUT/update"
     if [[ -d $new/tree ]]; then
         if tree_is_used; then
             say "$OUT/tree is in use by nspawn containers: keeping it as $OUT/old-$$ while they run"
@@ -188,19 +188,8 @@ update_folder() {
     if ((${#IMAGE_ARCHIVES[@]})); then
         update_images | gzip -n >"$new/kindling_$VERSION.images.tar.gz"
         "$IMAGE/steps/update-archives" "$new" "$OUT/tree/usr/share/kindling/images.json" "${IMAGE_ARCHIVES[@]}" >"$new/kindling_$VERSION.archives.json"
-        # An agent of release 0.4.0 skips the bundle if it has all of these images.
-        printf '{"version": 1, "images": %s}\n' "$(<"$OUT/tree/usr/share/kindling/images.json")" >"$new/kindling_$VERSION.images.json"
     fi
     # Released agents would download each archive that SHA256SUMS lists.
     (cd "$new" && GLOBIGNORE='image_*' && sha256sum -- * >SHA256SUMS)
     mv "$new" "$OUT/update"
-}
-
-# A separate directory, because `kindling upgrade` has each node download every file in update/SHA256SUMS.
-xz_update_folder() {
-    [[ ! -d $OUT/update-xz ]] || return 0
-    say "recompressing the update with xz"
-    clear_folder "$OUT/new"
-    "$IMAGE/steps/xz-update" "$OUT/update" "$OUT/new"
-    mv "$OUT/new" "$OUT/update-xz"
 }

@@ -35,7 +35,6 @@ check_options() {
             ;;
         *) die "${OPTION_WITH[KUBERNETES]}$KUBERNETES is not supported: use apt or dir" ;;
     esac
-    [[ -z ${UPDATE_XZ-} || -z ${TREE_ONLY-} ]] || die "${OPTION[UPDATE_XZ]} needs the disk's partitions: remove ${OPTION[TREE_ONLY]}"
     check_mirrors
     SECURE_BOOT=()
     if [[ -n ${SECURE_BOOT_KEY-}${SECURE_BOOT_CERTIFICATE-} ]]; then
@@ -162,7 +161,6 @@ refresh() {
 up_to_date() {
     [[ -d $OUT/tree && $(cat "$OUT/.tree" 2>/dev/null) == "$KEY_TREE" ]] || return 1
     [[ -z ${UPDATE-} || -d $OUT/update ]] || return 1
-    [[ -z ${UPDATE_XZ-} || -d $OUT/update-xz ]] || return 1
     [[ -n ${TREE_ONLY-} ]] || disk_up_to_date
 }
 

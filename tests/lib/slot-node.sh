@@ -7,13 +7,13 @@
 ROOT_TYPE=4f68bce3-e8cd-4db1-96e7-fbcaf984b709 VERITY_TYPE=2c7357ed-ebd2-46d9-aec1-23d437ec2bf5
 [[ $(uname -m) != aarch64 ]] || ROOT_TYPE=b921b045-1df0-41c3-af44-4c6f280d3fae VERITY_TYPE=df3300ce-d69f-4c92-978c-9bfb0f38d820
 
-# Mounts ROOT at $node, with the kindling-slot and transfer files of this repository or of DIRECTORY.
-mount_node() { # ROOT [DIRECTORY]
-    local layer=$work/layer directory source=${2:-image/mkosi.extra}
+# Mounts ROOT at $node, with the kindling-slot and transfer files of this repository.
+mount_node() { # ROOT
+    local layer=$work/layer directory source=image/mkosi.extra
     node=$work/node disk=$work/node/var/disk.raw
     mkdir -p "$node" "$layer"/usr/{bin,lib/kindling} "$work"/etc.{upper,work}
     cp -P "$source/usr/bin/kindling-slot" "$layer/usr/bin/"
-    [[ ! -L $layer/usr/bin/kindling-slot ]] || install_kindling "$layer"
+    install_kindling "$layer"
     cp -r "$source/usr/lib/kindling/sysupdate" "$layer/usr/lib/kindling/"
     sed -i 's|^Path=auto$|Path=/var/disk.raw|' "$layer"/usr/lib/kindling/sysupdate/system/*.conf
     printf '#!/bin/bash\n[[ -e /run/is-container ]]\n' >"$layer/usr/bin/systemd-detect-virt"

@@ -13,7 +13,7 @@ DRY_RUN_AIM_SECONDS = 15
 def measure(count: int) -> dict[str, Any]:
     node_api.build_simulator()
     dry_runs = [node_api.simulate(0, "apply") for _ in range(count)]
-    subprocess.run(["tests/cluster/ha", "stacked", "form", *["apply_flag"] * count], check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(["tests/cluster/ha", "stacked", "bootstrap", *["apply_flag"] * count], check=True, stdout=subprocess.DEVNULL)
     flags = [float(line) for line in pathlib.Path("build/ha-stacked/flag-seconds").read_text().splitlines()]
     return {"flag_seconds": flags, "dry_run_seconds": dry_runs}
 

@@ -23,7 +23,7 @@ def measure(count: int) -> dict[str, Any]:
     """Only the manifest change is repeated, because the other operations take minutes."""
     built = subprocess.run(["tests/kubernetes/build"], check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
     version = pathlib.Path(built, "VERSION").read_text().strip()
-    scenarios = ["form", *["time_manifest"] * count, "time_key_rotation", "time_image_upgrade"]
+    scenarios = ["bootstrap", *["time_manifest"] * count, "time_key_rotation", "time_image_upgrade"]
     with LOG.open("w") as log:
         command = ["tests/cluster/upgrade", "stacked", *scenarios]
         if subprocess.run(command, stdout=log, stderr=log, env=os.environ | {"FROM": version}, check=False).returncode:

@@ -26,7 +26,7 @@ def build_simulator(name: str = "thousand_nodes") -> None:
 def measure(count: int) -> dict[str, Any]:
     build_simulator()
     seconds = {hung: [simulate(hung) for _ in range(count)] for hung in (0, 100)}
-    subprocess.run(["tests/cluster/ha", "single", "form", "api_memory"], check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(["tests/cluster/ha", "single", "bootstrap", "api_memory"], check=True, stdout=subprocess.DEVNULL)
     lines = pathlib.Path("build/ha-single/api-memory").read_text().splitlines()
     memory = {name: int(kib) * 1024 / 1e6 for name, kib in map(str.split, lines)}
     return {"status_seconds": seconds, "memory_mb": memory}

@@ -29,7 +29,7 @@ def rendered(inputs):
     """The cluster file and the seeds of a folder that `kindling new` made."""
     file, secrets, seeds = inputs / "cluster.toml", inputs / "secrets.toml", inputs / "seeds"
     # The token of an earlier day has ended.
-    subprocess.run([KINDLING, "new", "--renew", inputs], check=True, stdout=subprocess.DEVNULL)
+    subprocess.run([KINDLING, "secrets", "renew", "--secrets", secrets], check=True, stdout=subprocess.DEVNULL)
     subprocess.run([KINDLING, "render", "--no-endpoint-check", "--cluster", file, "--secrets", secrets, "--out", seeds],
                    check=True, stdout=subprocess.DEVNULL)
     return file, seeds

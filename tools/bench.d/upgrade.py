@@ -40,7 +40,7 @@ def fsync_limit(counts, share):
 def run_scenario(scenario, n):
     log = pathlib.Path(f"build/bench/{scenario}-{n + 1}.log")
     with log.open("w") as file:
-        done = subprocess.run(["tests/cluster/upgrade", "lecture-two-workers", "form", scenario], stdout=file, stderr=file,
+        done = subprocess.run(["tests/cluster/upgrade", "lecture-two-workers", "bootstrap", scenario], stdout=file, stderr=file,
                               env=os.environ | {"WITHOUT": "profile"})
     if done.returncode:
         raise SystemExit(f"bench: the upgrade did not end well; see {log}")

@@ -20,13 +20,3 @@ pub fn socket(runtime: RuntimeName) -> &'static str {
         RuntimeName::Crio => "unix:///run/crio/crio.sock",
     }
 }
-
-/// The socket of the runtime that a Node reports in `containerRuntimeVersion`, such as `containerd://2.3.4`.
-pub fn of_reported_runtime(version: &str) -> Option<&'static str> {
-    match version.split_once("://")?.0 {
-        "containerd" => Some(socket(RuntimeName::Containerd)),
-        "docker" => Some(socket(RuntimeName::Docker)),
-        "cri-o" => Some(socket(RuntimeName::Crio)),
-        _ => None,
-    }
-}

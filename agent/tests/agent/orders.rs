@@ -2,17 +2,17 @@
 
 use host::Host;
 use host::api::read::Reader;
-use host::api::upgrade::{self, StoredPlan};
+use host::api::upgrade;
 use host::fake::Fake;
 use host::kube::KubeError;
 use model::order::{MAX_AGE_SECS, Verifier};
 use model::paths::{PUBLISHER_KEY, STAGED, UPGRADE_REPORT};
-use model::upgrade::{ASSIGNMENT, Assignment, Plan, Task, UpgradeSpec};
+use model::upgrade::{ASSIGNMENT, Assignment, Task};
 use serde_json::json;
 
 use crate::coordinator::{draining, step, upgrade_data};
 use crate::upgrade::{
-    NEW, administrator, assign, follow, follow_stored, give, machine_follows, node, report, signer, stored,
+    administrator, assign, follow, follow_stored, give, machine_follows, node, report, signer, stored,
     upgrade_spec,
 };
 
@@ -67,14 +67,6 @@ fn etcd_node_refuses_a_plan_with_another_image_digest() {
 }
 
 #[test]
-fn signed_plan_can_allow_the_unsigned_assignments_of_a_released_coordinator() {
-    let (host, mut upgrade_spec) = (node("w1"), upgrade_spec());
-    upgrade_spec.plan.unsigned_assignments = true;
-    assign(&host, &Assignment::new("a", 1, Task::Boot, 0));
-    assert!(follow(&host, "w1", &upgrade_spec));
-}
-
-#[test]
 fn node_with_a_publisher_key_refuses_an_unsigned_update() {
     let host = node("w1");
     host.put(PUBLISHER_KEY, "a key");
@@ -99,20 +91,12 @@ fn coordinator_does_not_drain_a_node_for_a_forged_assignment() {
 }
 
 #[test]
-fn coordinator_follows_an_unsigned_plan_only_to_finish_a_released_upgrade_to_its_own_image() {
-    let released = UpgradeSpec { plan: Plan { version: 1, ..upgrade_spec().plan }, ..upgrade_spec() };
-    let data = upgrade::config_map(&released, &StoredPlan::unsigned(&released.plan)).data;
-    let mut stripped = stored(&upgrade_spec());
+fn coordinator_stops_at_an_unsigned_plan() {
+    let (host, mut stripped) = (draining(&[], &[]), stored(&upgrade_spec()));
     stripped.remove("signature");
-    for (data, image, phase) in
-        [(&data, NEW, "running"), (&data, "1.36.3-1", "stopped"), (&stripped, NEW, "stopped")]
-    {
-        let host = draining(&[], &[]);
-        host.put("/usr/lib/os-release", &format!("IMAGE_VERSION={image}\n"));
-        host.cluster.borrow_mut().upgrade = Some(data.clone());
-        step(&host, None);
-        assert_eq!(upgrade_data(&host, "phase"), format!("\"{phase}\""), "{image}");
-    }
+    host.cluster.borrow_mut().upgrade = Some(stripped);
+    step(&host, None);
+    assert_eq!(upgrade_data(&host, "phase"), "\"stopped\"");
 }
 
 /// The fixture was recorded on a real cluster, while a harmed node was being reverted.
@@ -135,7 +119,7 @@ fn stored_plan_of_version_2_and_its_assignment_are_read_whole_and_verified() {
 
     let assignment: Assignment =
         serde_json::from_str(include_str!("../data/upgrade-plan-2/assignment.json")).unwrap();
-    assert_eq!((assignment.task, assignment.verify("master1", plan, verifier)), (Task::Revert, Ok(())));
+    assert_eq!((assignment.task, assignment.verify("master1", verifier)), (Task::Revert, Ok(())));
 
     let newer = Recorded(config_map.replace(r#"{\"version\":2"#, r#"{\"version\":99"#));
     assert!(upgrade::read(&newer).unwrap_err().to_string().ends_with("needs a newer Kindling"));

@@ -75,9 +75,6 @@ const EXEMPTIONS: &[(&str, &str)] = &[
     ("node/src/system/kubeadm_upgrade.rs", "kubeadm upgrade"),
     ("workstation/src/local/", "qemu-system-x86_64 --version"),
     ("workstation/src/local/", "setsid"),
-    // Parts of the errors of released agents.
-    ("workstation/src/client/rollout/missing_tools.rs", "etcd"),
-    ("workstation/src/client/rollout/missing_tools.rs", " cannot be started"),
     // The language of a Markdown code block.
     ("workstation/src/reference/markdown.rs", "toml"),
     // A usage error that appears only in a node's shell.

@@ -35,6 +35,6 @@ fn an_answer_that_takes_longer_than_a_survey_waits_is_heard() {
         }
     });
     let said =
-        String::from_utf8(kindling(&["upgrade", "status", "--kubeconfig", "busy.conf"]).stderr).unwrap();
+        String::from_utf8(kindling(&["rollout", "status", "--kubeconfig", "busy.conf"]).stderr).unwrap();
     assert!(said.contains("no rollout found in the cluster"), "{said}");
 }

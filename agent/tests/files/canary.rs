@@ -82,7 +82,7 @@ fn no_command_prints_a_secret_in_any_form() {
             printed(&["check", file, "--secrets", path]),
             printed(&["check", file, "--secrets", path, "--json"]),
             printed(&[&["render", "--out", out.to_str().unwrap()], &common[..]].concat()),
-            printed(&["new", scratch.0.to_str().unwrap(), "--renew"]),
+            printed(&["secrets", "renew", "--secrets", scratch.path("secrets.toml").to_str().unwrap()]),
         ];
         fs::write(path, text).unwrap();
         for node in ["master1", "node1", "ha1"] {

@@ -77,11 +77,11 @@ const API_COMMANDS: [&str; 10] = [
     "snapshot now",
     "snapshot list",
     "upgrade update",
-    "upgrade status",
-    "upgrade watch",
-    "upgrade pause",
-    "upgrade resume",
-    "upgrade abort",
+    "rollout status",
+    "rollout watch",
+    "rollout pause",
+    "rollout resume",
+    "rollout abort",
     "upgrade rollback",
 ];
 
@@ -172,8 +172,8 @@ fn a_flag_without_effect_is_refused_or_reported() {
         ("plan --secrets secrets.toml", "--node"),
         ("plan seeds/node1/role.toml --node master1", "--node"),
         ("upgrade", "SOURCE"),
-        ("upgrade status --dry-run", "--dry-run"),
-        ("upgrade resume --listen 0.0.0.0:8080", "SOURCE"),
+        ("rollout status --dry-run", "--dry-run"),
+        ("rollout resume --listen 0.0.0.0:8080", "SOURCE"),
     ] {
         workstation.expect(line, 2, fragment);
     }
@@ -190,7 +190,6 @@ fn a_dry_run_changes_nothing() {
     for (line, fragment) in [
         ("new fresh", "would write fresh/secrets.toml"),
         ("secrets renew", "would renew"),
-        ("new --renew", "would renew"),
         ("secrets rotate", "would rotate"),
         ("secrets recover --secrets recovered.toml", "would write recovered.toml"),
         ("render", "unchanged seeds/node1\n"),
@@ -219,5 +218,4 @@ fn durations_have_units_and_released_numbers_still_work() {
         workstation.expect(line, 2, "a number with a unit");
     }
     workstation.expect("upgrade u --drain-timeout 2d", 2, "less than 1day");
-    workstation.expect("upgrade u --drain-timeout 15m --drain 15", 2, "cannot be used with");
 }

@@ -160,7 +160,7 @@ fn check(rows: &[Row]) {
             format!("{}{node}", json!(it.reason).as_str().expect("a name"))
         };
         assert_eq!(Vec::from_iter(status.findings.iter().map(cause)), *expected, "{description}:\n{status}");
-        assert_eq!(status.well, expected.is_empty(), "{description}");
+        assert_eq!(status.findings.is_empty(), expected.is_empty(), "{description}");
         for fragment in *fragments {
             assert!(status.to_string().contains(fragment), "{description}: no `{fragment}` in\n{status}");
         }
@@ -304,7 +304,7 @@ fn found(survey: &ClusterStatus) -> Vec<String> {
 fn a_whole_cluster_is_well() {
     let survey = evaluate(&answers());
     assert_eq!(found(&survey), Vec::<String>::new());
-    assert!(survey.well);
+    assert!(survey.findings.is_empty());
     let text = survey.to_string();
     assert!(text.ends_with("the cluster is healthy"), "{text}");
     assert!(text.contains("cp1             ok           ok            ok          ok"), "{text}");
@@ -317,7 +317,7 @@ fn a_machine_that_is_off_is_named_once_and_its_pods_are_not() {
     power_off(&mut answers);
     let survey = evaluate(&answers);
     assert_eq!(found(&survey), ["w2: the Node is not Ready: Kubelet stopped posting node status."]);
-    assert!(!survey.well && survey.findings[0].remedy.contains("kindling node status"));
+    assert!(!survey.findings.is_empty() && survey.findings[0].remedy.contains("kindling node status"));
 }
 
 /// One change to what was recorded, and what is found then.
@@ -452,7 +452,7 @@ fn cluster_dns_that_is_not_available_is_told_once_and_a_part_of_it_by_its_pod() 
     let text = "dns:\n  disabled: true\nkubernetesVersion: v1.37.2\n";
     config.data.insert("ClusterConfiguration".into(), text.into());
     let survey = evaluate(&answers);
-    assert!(survey.well && survey.to_string().contains("cluster DNS: disabled"), "{survey}");
+    assert!(survey.findings.is_empty() && survey.to_string().contains("cluster DNS: disabled"), "{survey}");
 }
 
 #[test]
@@ -464,7 +464,8 @@ fn cluster_dns_on_one_machine_alone_is_noted_where_another_one_could_have_a_part
     }
     let survey = evaluate(&answers);
     assert!(
-        survey.well && survey.notes.iter().any(|n| n.starts_with("all CoreDNS pods run on cp1")),
+        survey.findings.is_empty()
+            && survey.notes.iter().any(|n| n.starts_with("all CoreDNS pods run on cp1")),
         "{survey}"
     );
 }
@@ -487,7 +488,7 @@ fn nodes_of_one_image_version_have_one_root_and_versions_may_differ() {
     say(&mut answers, "w1", "1.37.3-b", "sha256:bb");
     say(&mut answers, "w2", "1.37.2-a", "sha256:aa");
     let survey = evaluate(&answers);
-    assert!(survey.well, "{survey}");
+    assert!(survey.findings.is_empty(), "{survey}");
     assert!(
         survey.notes.contains(&"2 image versions in use: 1.37.2-a on cp1, w2; 1.37.3-b on w1".to_owned()),
         "{survey}"
@@ -515,7 +516,10 @@ fn a_token_that_has_ended_is_no_fault_but_is_said() {
     let mut answers = answers();
     answers.tokens[0].ends = Some(answers.now - Duration::hours(1));
     let survey = evaluate(&answers);
-    assert!(survey.well && survey.notes.iter().any(|n| n.starts_with("no valid bootstrap token exists")));
+    assert!(
+        survey.findings.is_empty()
+            && survey.notes.iter().any(|n| n.starts_with("no valid bootstrap token exists"))
+    );
 }
 
 #[test]

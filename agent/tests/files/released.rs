@@ -1,4 +1,4 @@
-//! Compatibility with the released commits: their files still open, and their command lines still work.
+//! The files of every release still open, and the command lines of the last release still work.
 //!
 //! tests/released/README.md explains how the fixtures were recorded.
 
@@ -23,6 +23,14 @@ use crate::json::root;
 use crate::support::{Scratch, cluster, here};
 
 const RELEASES: [&str; 5] = ["faf0e18", "121c2fb", "e6286544", "21dc7198", "a24548a8"];
+const LAST_RELEASE: &str = RELEASES[RELEASES.len() - 1];
+/// The changelog lists these, which served only nodes of 0.3.0 or earlier.
+const REMOVED: [&str; 4] =
+    ["image build --update-xz", "upgrade --snapshot 1", "rollout resume --snapshot 1", "UPDATE_XZ"];
+
+fn recorded_lines(name: &str) -> Vec<String> {
+    text(&fixture(LAST_RELEASE, name)).lines().filter(|it| !REMOVED.contains(it)).map(str::to_owned).collect()
+}
 
 fn fixture(release: &str, name: &str) -> PathBuf {
     root().join("agent/tests/data/released").join(release).join(name)
@@ -225,12 +233,7 @@ fn released_secrets_open_whole() {
 
 #[test]
 fn released_command_lines_are_accepted() {
-    let all: BTreeSet<String> = RELEASES
-        .iter()
-        .flat_map(|release| {
-            text(&fixture(release, "command-lines.txt")).lines().map(str::to_owned).collect::<Vec<_>>()
-        })
-        .collect();
+    let all = recorded_lines("command-lines.txt");
     assert!(all.len() > 100);
     // The parser checks the arguments before `--help`, and the command does not run.
     let is_refused = |line: &&String| {
@@ -272,27 +275,19 @@ fn released_exit_codes_and_json_keys_are_unchanged() {
     if !isolated().arg("true").status().is_ok_and(|status| status.success()) {
         return here::skip("`unshare --net --map-root-user` does not work here");
     }
-    for release in RELEASES {
-        let scratch = Scratch::new();
-        scratch.write("broken.toml", "version = 1\nname = 5\n[nodes]\n");
-        let results: Vec<Recorded> = serde_json::from_str(&text(&fixture(release, "results.json"))).unwrap();
-        assert!(results.len() > 30);
-        for Recorded { command, exit_code, keys } in results {
-            // This was a usage error. It now checks the default cluster file.
-            let exit_code = if command == "check" { 0 } else { exit_code };
-            let mut run = isolated();
-            run.arg(env!("CARGO_BIN_EXE_kindling")).args(command.split(' ')).current_dir(&scratch.0);
-            let output = run.output().unwrap();
-            let stderr = String::from_utf8_lossy(&output.stderr);
-            assert_eq!(output.status.code(), Some(exit_code), "{release}: kindling {command}\n{stderr}");
-            if !keys.is_empty() {
-                let today = key_paths(&serde_json::from_slice(&output.stdout).unwrap());
-                assert_eq!(
-                    keys.difference(&today).collect::<Vec<_>>(),
-                    [""; 0],
-                    "{release}: kindling {command}"
-                );
-            }
+    let scratch = Scratch::new();
+    scratch.write("broken.toml", "version = 1\nname = 5\n[nodes]\n");
+    let results: Vec<Recorded> = serde_json::from_str(&text(&fixture(LAST_RELEASE, "results.json"))).unwrap();
+    assert!(results.len() > 30);
+    for Recorded { command, exit_code, keys } in results {
+        let mut run = isolated();
+        run.arg(env!("CARGO_BIN_EXE_kindling")).args(command.split(' ')).current_dir(&scratch.0);
+        let output = run.output().unwrap();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(exit_code), "kindling {command}\n{stderr}");
+        if !keys.is_empty() {
+            let today = key_paths(&serde_json::from_slice(&output.stdout).unwrap());
+            assert_eq!(keys.difference(&today).collect::<Vec<_>>(), [""; 0], "kindling {command}");
         }
     }
 }
@@ -302,12 +297,10 @@ fn released_make_targets_and_bake_options_exist() {
     let makefile = text(&root().join("Makefile"));
     let help = Command::new(root().join("image/bake")).arg("--help").output().unwrap().stdout;
     let help = String::from_utf8(help).unwrap();
-    for release in RELEASES {
-        for target in text(&fixture(release, "make-targets.txt")).lines() {
-            assert!(makefile.contains(&format!("\n{target}:")), "{release}: make {target}");
-        }
-        for option in text(&fixture(release, "bake-options.txt")).lines() {
-            assert!(help.contains(&format!("\n  {option}=")), "{release}: {option}=");
-        }
+    for target in recorded_lines("make-targets.txt") {
+        assert!(makefile.contains(&format!("\n{target}:")), "make {target}");
+    }
+    for option in recorded_lines("bake-options.txt") {
+        assert!(help.contains(&format!("\n  {option}=")), "{option}=");
     }
 }

@@ -84,7 +84,7 @@ fn rotating_and_renewing_keep_the_recipients() {
     let (code, said) = kindling(&folder, &["secrets", "rotate", "--age-identity", identity]);
     assert_eq!(code, Some(0), "{said}");
     let second = fs::read(&path).unwrap();
-    let (code, said) = kindling(&folder, &["new", ".", "--renew", "--age-identity", identity]);
+    let (code, said) = kindling(&folder, &["secrets", "renew", "--age-identity", identity]);
     assert_eq!(code, Some(0), "{said}");
     assert!(first != second && second != fs::read(&path).unwrap());
     let other = two.file.to_str().unwrap();

@@ -1,4 +1,4 @@
-//! `kindling upgrade` against a mock API server, which has the upgrade that release 121c2fb recorded.
+//! `kindling upgrade` against a mock API server, which has a recorded upgrade.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
@@ -13,6 +13,8 @@ use crate::json::root;
 use crate::support::Scratch;
 use crate::token::{folder, tls};
 use model::digest::sha256;
+use model::order::{Kind, Signer};
+use model::pki::{Leaf, issue};
 
 /// The mock server's clock, as a header and in seconds since the epoch.
 const DATE: &str = "Sun, 09 Sep 2001 01:46:40 GMT";
@@ -24,6 +26,7 @@ struct Api {
     writes: Arc<Mutex<Vec<String>>>,
     /// The upgrade's ConfigMap, to which the server applies each patch.
     stored: Arc<Mutex<Value>>,
+    signer: Signer,
 }
 
 fn recorded(name: &str) -> String {
@@ -108,12 +111,25 @@ impl Api {
                 stream.flush().unwrap();
             }
         });
-        Self { scratch, writes, stored }
+        let life = time::Duration::DAY;
+        let leaf = Leaf {
+            common_name: "operator",
+            organization: Some("system:masters"),
+            names: &[],
+            server: false,
+            life,
+        };
+        let signer = issue(&secrets.ca, &leaf, time::OffsetDateTime::now_utc()).unwrap().into();
+        let api = Self { scratch, writes, stored, signer };
+        let mut plan = api.plan();
+        plan["version"] = 2.into();
+        api.store_plan(plan);
+        api
     }
 
     fn command(&self, line: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kindling"));
-        command.arg("upgrade").args(line.split(' ')).current_dir(&self.scratch.0);
+        command.args(line.split(' ')).current_dir(&self.scratch.0);
         command
     }
 
@@ -121,8 +137,8 @@ impl Api {
         self.command(line).arg("--json").output().unwrap()
     }
 
-    /// Runs `kindling upgrade LINE --json`, and returns the exit code and the output.
-    fn upgrade(&self, line: &str) -> (i32, Value) {
+    /// Runs `kindling LINE --json`, and returns the exit code and the output.
+    fn json(&self, line: &str) -> (i32, Value) {
         let output = self.run(line);
         let json = serde_json::from_slice(&output.stdout);
         (output.status.code().unwrap(), json.unwrap_or_else(|_| panic!("{line}: {output:?}")))
@@ -143,17 +159,22 @@ impl Api {
         serde_json::from_str(self.stored.lock().unwrap()["data"]["plan"].as_str().unwrap()).unwrap()
     }
 
+    fn store_plan(&self, plan: Value) {
+        self.set("signature", json!(self.signer.sign(Kind::Plan, &plan.to_string()).unwrap()));
+        self.set("plan", plan);
+    }
+
     /// Turns the stored upgrade into a rollback. Resuming a rollback contacts no image server.
     fn store_rollback(&self) {
         let mut plan = self.plan();
         plan["goesBack"] = true.into();
-        self.set("plan", plan);
+        self.store_plan(plan);
     }
 }
 
 #[test]
 fn status_has_enum_values_beside_the_sentences() {
-    let (code, status) = Api::start().upgrade("status");
+    let (code, status) = Api::start().json("rollout status");
     assert_eq!((code, &status["state"]), (3, &json!("running")));
     assert_eq!(status["node_states"]["node1"], json!({ "state": "waiting-to-download", "reason": null }));
     assert!(status["nodes"]["node1"].is_string());
@@ -162,10 +183,10 @@ fn status_has_enum_values_beside_the_sentences() {
 #[test]
 fn an_accepted_request_exits_with_0_and_its_dry_run_writes_nothing() {
     let api = Api::start();
-    for command in ["pause", "abort"] {
-        assert_eq!(api.upgrade(&format!("{command} --dry-run")).0, 0);
+    for command in ["rollout pause", "rollout abort"] {
+        assert_eq!(api.json(&format!("{command} --dry-run")).0, 0);
         assert_eq!(*api.writes.lock().unwrap(), [""; 0]);
-        assert_eq!(api.upgrade(command).0, 0);
+        assert_eq!(api.json(command).0, 0);
         let writes = std::mem::take(&mut *api.writes.lock().unwrap());
         assert_eq!(writes, ["PATCH /api/v1/namespaces/kube-system/configmaps/kindling-upgrade HTTP/1.1"]);
     }
@@ -183,7 +204,7 @@ fn a_plan_lists_its_steps_and_the_reason_of_each_refusal_and_warning() {
         list.as_array().unwrap().iter().map(|it| it[key].clone()).collect()
     };
 
-    let (code, plan) = api.upgrade("update --dry-run --drain-timeout 90s");
+    let (code, plan) = api.json("upgrade update --dry-run --drain-timeout 90s");
     assert_eq!((code, &plan["state"], &plan["drain_timeout_minutes"]), (78, &json!("refused"), &json!(2)));
     assert_eq!(values(&plan["refusals"], "reason")[0], "upgrade-in-progress");
     assert_eq!(values(&plan["warning_details"], "reason"), ["no-cluster-file"]);
@@ -192,7 +213,7 @@ fn a_plan_lists_its_steps_and_the_reason_of_each_refusal_and_warning() {
         ["download", "upgrade-control-plane", "reboot-control-plane", "upgrade-workers"]
     );
 
-    let (_, plan) = api.upgrade("update --plan --drain 40 --nodes-only");
+    let (_, plan) = api.json("upgrade update --dry-run --drain-timeout 40m --nodes-only");
     assert_eq!((&plan["drain_timeout_minutes"], &plan["warnings"]), (&json!(40), &json!([])));
     assert_eq!(*api.writes.lock().unwrap(), [""; 0]);
 }
@@ -210,13 +231,15 @@ fn pause_resume_and_abort_follow_the_transition_table() {
         ("done", "abort", ["refused", "refused", "="]),
         ("done", "run", ["refused", "refused", "refused"]),
     ] {
-        for (command, expected) in ["pause", "resume", "abort"].into_iter().zip(results) {
+        for (command, expected) in
+            ["rollout pause", "rollout resume", "rollout abort"].into_iter().zip(results)
+        {
             api.set("phase", phase.into());
             api.set("wish", desired_state.into());
             let output = api.run(command);
             let wrote = !std::mem::take(&mut *api.writes.lock().unwrap()).is_empty();
             let result = match (output.status.code(), wrote) {
-                (Some(0), true) => api.upgrade("status").1["state"].clone(),
+                (Some(0), true) => api.json("rollout status").1["state"].clone(),
                 (Some(0), false) => "=".into(),
                 (Some(78), false) => "refused".into(),
                 _ => panic!("{command}: {output:?}"),
@@ -231,12 +254,15 @@ fn resume_and_rollback_refuse_a_changed_plan() {
     let api = Api::start();
     api.store_rollback();
     let mut plan = api.plan();
-    plan["version"] = 2.into();
+    plan["drain"] = 1.into();
     api.set("plan", plan);
-    for command in ["resume", "rollback --yes"] {
+    for command in ["rollout resume", "upgrade rollback --yes"] {
         let output = api.run(command);
         assert_eq!(output.status.code(), Some(78), "{output:?}");
-        assert!(String::from_utf8_lossy(&output.stderr).contains("the stored upgrade plan is not signed"));
+        assert!(
+            String::from_utf8_lossy(&output.stderr)
+                .contains("the stored upgrade plan does not match its signature")
+        );
     }
     assert_eq!(*api.writes.lock().unwrap(), [""; 0]);
 }
@@ -245,7 +271,7 @@ fn resume_and_rollback_refuse_a_changed_plan() {
 fn resume_stores_valid_overrides_and_lists_all_invalid_ones() {
     let api = Api::start();
     api.store_rollback();
-    let output = api.run("resume --skip master1 --skip typo --force-drain ha1");
+    let output = api.run("rollout resume --skip master1 --skip typo --force-drain ha1");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(78), "{errors}");
     for error in ["--skip master1: a control plane node", "--skip typo: ", "--force-drain ha1: "] {
@@ -253,9 +279,9 @@ fn resume_stores_valid_overrides_and_lists_all_invalid_ones() {
     }
     assert_eq!(*api.writes.lock().unwrap(), [""; 0]);
 
-    let (code, status) = api.upgrade("resume --skip node1 --force-drain master1");
+    let (code, status) = api.json("rollout resume --skip node1 --force-drain master1");
     assert_eq!((code, &status["node_states"]["node1"]["state"]), (0, &json!("skipped")));
-    api.upgrade("resume --force-drain node1");
+    api.json("rollout resume --force-drain node1");
     assert_eq!(
         (&api.plan()["skip"], &api.plan()["forceDrain"]),
         (&Value::Null, &json!(["master1", "node1"]))
@@ -275,11 +301,11 @@ fn damaged_update_is_refused_until_its_files_are_copied_again() {
     api.scratch.write(&path(names[3]), names[3]);
     let mut plan = api.plan();
     plan["source"]["sums"] = sha256(&list).into();
-    api.set("plan", plan);
+    api.store_plan(plan);
 
-    let resume = "resume update --listen 127.0.0.1:0";
+    let resume = "rollout resume update --listen 127.0.0.1:0";
     for line in [format!("{resume} --dry-run"), resume.to_owned()] {
-        let (code, result) = api.upgrade(&line);
+        let (code, result) = api.json(&line);
         let cause = result["error"]["cause"].as_str().unwrap();
         assert_eq!(code, 78, "{result}");
         for problem in
@@ -295,16 +321,16 @@ fn damaged_update_is_refused_until_its_files_are_copied_again() {
     for name in names {
         api.scratch.write(&path(name), name);
     }
-    assert_eq!(api.upgrade(&format!("{resume} --dry-run")).0, 0);
+    assert_eq!(api.json(&format!("{resume} --dry-run")).0, 0);
 }
 
 #[test]
 fn resume_and_abort_clear_the_cause_of_the_stop() {
     let api = Api::start();
     api.store_rollback();
-    for (command, state) in [("resume", "running"), ("abort", "aborting")] {
+    for (command, state) in [("rollout resume", "running"), ("rollout abort", "aborting")] {
         api.stop("node1: the drain timed out");
-        let (_, status) = api.upgrade(command);
+        let (_, status) = api.json(command);
         assert_eq!((&status["state"], &status["message"]), (&json!(state), &json!("")));
     }
 }
@@ -320,14 +346,14 @@ fn stopped_upgrade_suggests_a_retry_unless_its_remedy_includes_one() {
         ("node1: the task has expired; check the clocks, then run `kindling rollout resume`", ""),
     ] {
         api.stop(message);
-        let text = String::from_utf8(api.command("status").output().unwrap().stdout).unwrap();
+        let text = String::from_utf8(api.command("rollout status").output().unwrap().stdout).unwrap();
         assert!(text.contains(&format!(": stopped: {message}{addition}\n")), "{text}");
     }
 }
 
 #[test]
 fn status_reads_every_page_of_a_compressed_node_list() {
-    let (_, status) = Api::start().upgrade("status");
+    let (_, status) = Api::start().json("rollout status");
     for node in ["master1", "master2", "master3", "node1"] {
         assert!(status["nodes"][node].is_string(), "{node}: {status}");
     }
@@ -338,7 +364,7 @@ fn status_reports_a_missing_coordinator_after_five_minutes() {
     let api = Api::start();
     for (minutes, is_reported) in [(4, false), (6, true)] {
         api.set("since", (NOW - minutes * 60).into());
-        let message = api.upgrade("status").1["message"].to_string();
+        let message = api.json("rollout status").1["message"].to_string();
         assert_eq!(
             message.contains("no control plane node has coordinated the upgrade"),
             is_reported,

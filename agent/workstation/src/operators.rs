@@ -41,10 +41,7 @@ impl Registry {
         })?;
         let owner = Owner::new(&cluster, &secrets)?;
         let mut registry = Self { cluster, secrets, api, owner, file, ledger: Ledger::default() };
-        match registry.owner.read().or_else(|error| match error.has_old_agent {
-            true => registry.bound_operators().map_err(|error| error.to_string()),
-            false => Err(error.to_string()),
-        }) {
+        match registry.owner.read() {
             Ok(ledger) => registry.ledger = ledger,
             Err(error) => console::warn(format!("only the secrets file's operators are known: {error}")),
         }
@@ -56,13 +53,6 @@ impl Registry {
         let operator = Operator { name, role, id: Id::random()? };
         self.api.credentials.push(Issued { operator: operator.clone(), revoked: false });
         Ok(operator)
-    }
-
-    /// Agents without a ledger record an operator only in a ClusterRoleBinding.
-    fn bound_operators(&self) -> Result<Ledger, KubeError> {
-        let mut ledger = Ledger::default();
-        rbac::import(&mut ledger, &rbac::bindings(&self.kubernetes()?)?);
-        Ok(ledger)
     }
 
     /// Adds the credentials to the file, which another command may have changed since it was read.
@@ -85,10 +75,7 @@ impl Registry {
             };
             additions.operators.entry(operator.id.clone()).and_modify(|it| it.grant = Some(grant));
         }
-        self.owner
-            .exchange(&additions)
-            .map(drop)
-            .or_else(|error| if error.has_old_agent { Ok(()) } else { Err(error.to_string()) })
+        self.owner.exchange(&additions).map(drop).map_err(|error| error.to_string())
     }
 
     /// Connects with a new admin certificate, so that an expired one cannot prevent a revocation.

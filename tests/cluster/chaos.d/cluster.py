@@ -64,5 +64,7 @@ def new_cluster(folder, topology, workers=1):
 
 def new_secrets(folder):
     # The token of an earlier day has ended.
-    renew = ["--renew"] if (folder / "secrets.toml").exists() else []
-    run(KINDLING, "new", *renew, folder)
+    if (folder / "secrets.toml").exists():
+        run(KINDLING, "secrets", "renew", "--secrets", folder / "secrets.toml")
+    else:
+        run(KINDLING, "new", folder)

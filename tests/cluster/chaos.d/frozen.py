@@ -85,7 +85,7 @@ def while_renewing(proof):
             # The controller manager and the scheduler end by themselves after a freeze, if they led.
             return program and proof.machines.inside("cp3", "pidof", program)
 
-        before, renewal = process(), Command(proof, "certs renew --now")
+        before, renewal = process(), Command(proof, "certs renew --force")
         renewal.says(effect)
         with frozen(proof, "cp3"):
             give(proof, RENEWAL, "another")

@@ -166,7 +166,7 @@ class Step(Rotations):
     def snapshot(self):
         path = f"step-{self.model.step}.db"
         self.main.kindling("snapshot", "fetch", path).succeeds()
-        self.main.kindling("node", "take-snapshot", "master1").succeeds()
+        self.main.kindling("snapshot", "now", "--node", "master1").succeeds()
         self.model.snapshots.append(Snapshot(path, set(self.model.secrets), self.main.keys()[0]))
 
     def restore(self):

@@ -145,7 +145,7 @@ END
 addon_policies() {
     local node=${nodes[-1]} pod server
     if ! is_vm "$node" && zgrep -qs 'CONFIG_NFT_QUEUE is not set' /proc/config.gz; then
-        fail "this host's kernel lacks nft_queue: start with form_with_vm instead of form"
+        fail "this host's kernel lacks nft_queue: start with form_with_vm instead of bootstrap"
     fi
     enable_addon network-policies
     for pod in server allowed-local denied-local; do start_addon_pod "$pod" "$node"; done

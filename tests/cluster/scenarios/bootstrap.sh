@@ -56,9 +56,6 @@ cloud_init_has_no_secret() { # NODE
     [[ $found == /etc/kindling/node-api.toml ]]
 }
 
-# Scenario: The old spelling of `bootstrap`.
-form() { bootstrap; }
-
 # The agent's next run imports an archive that was added to a node, and keeps only the unpacked layers.
 take_archive() {
     local archives=$work/state/nodes/master1/var/lib/kindling/images
@@ -90,7 +87,7 @@ form_blank() {
     power off master1
     blank_etcd master1
     power on master1
-    form
+    bootstrap
     eventually "the empty etcd data was removed" 1 console_has master1 'removed incomplete files: .*the etcd write-ahead log was empty'
 }
 

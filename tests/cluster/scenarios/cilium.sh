@@ -22,7 +22,7 @@ form_cilium() {
     set_key addons '[]'
     awk '/^## / { inside = $2 == "Cilium" } inside && /\[kube_proxy\]/ { copy = 1 } /```$/ { copy = 0 } copy { sub(/^ +/, ""); print }' docs/recipes.md >>"$work/cluster.toml"
     render
-    form
+    bootstrap
     eventually "Cilium is the only DaemonSet in kube-system" 1 kubectl_says '^cilium$' -n kube-system get daemonsets -o 'jsonpath={.items[*].metadata.name}'
     eventually "Cilium replaces kube-proxy" 1 kubectl_says 'KubeProxyReplacement: +True' -n kube-system exec daemonset/cilium -- cilium-dbg status
     within "the cluster is healthy" 120 status_is_well

@@ -79,14 +79,14 @@ has_no_secret() { # DIRECTORY
 manual_credentials() {
     local follower admin=(--credential operators/on-call.pem)
     follow_manual certificates-and-secrets "Give a colleague access"
-    eventually "a viewer cannot reboot a node" 1 fails_with 'needs the role admin' kindling node reboot node1 --yes --credential operators/auditor.pem
+    eventually "a viewer cannot reboot a node" 1 fails_with 'needs the role admin' kindling reboot --direct node1 --yes --credential operators/auditor.pem
     eventually "a viewer cannot read Secrets" 1 fails_with Forbidden kubectl --kubeconfig operators/auditor.conf get secret canary
     eventually "an admin can" 1 on_workstation kubectl --kubeconfig operators/on-call.conf get secret canary
     kubectl create rolebinding extra --clusterrole admin --user "$(grep -o 'kindling:operator:on-call:[a-z0-9]*' "$work/section")"
 
     on_workstation timeout 300 kindling node logs master2 --unit kindling-api --follow "${admin[@]}" >"$work/stream" 2>&1 &
     follower=$!
-    eventually "a colleague takes a snapshot" 1 on_workstation kindling node take-snapshot master2 "${admin[@]}"
+    eventually "a colleague takes a snapshot" 1 on_workstation kindling snapshot now --node master2 "${admin[@]}"
     eventually "the followed log shows the colleague's name" 10 grep 'on-call (credential .*take-snapshot' "$work/stream"
     eventually "an Event shows it too" 1 prints 'SnapshotTaken.*requested by on-call' kubectl --kubeconfig seeds/admin.conf describe node master2
     eventually "a viewer scrapes the metrics" 1 prints '^kindling_snapshot_copied_timestamp_seconds [1-9]' \
@@ -130,7 +130,7 @@ manual_maintenance() {
     local before
     kubectl -n kube-system create poddisruptionbudget dns --selector k8s-app=kube-dns --min-available 2
     before=$(kubectl -n kube-system get pods -l k8s-app=kube-dns -o 'jsonpath={.items[0].spec.nodeName}')
-    eventually "a disruption budget stops a reboot" 1 fails_with 'cannot evict kube-system/coredns' kindling node reboot "$before" --yes --drain-timeout 2s
+    eventually "a disruption budget stops a reboot" 1 fails_with 'cannot evict kube-system/coredns' kindling reboot --direct "$before" --yes --drain-timeout 2s
     eventually "that node is uncordoned" 1 is_schedulable "$before"
     kubectl -n kube-system delete poddisruptionbudget dns
 
@@ -191,7 +191,7 @@ manual_removal() {
     power new-disk node4
     eventually "a running node is not taken for dead" 1 fails_with 'the node is running' kindling node remove master3 --gone --yes
     power off master3
-    eventually "a reboot that would break quorum is refused" 1 fails_with 'would lose quorum' kindling node reboot master2 --yes
+    eventually "a reboot that would break quorum is refused" 1 fails_with 'would lose quorum' kindling reboot --direct master2 --yes
     within "the new worker is ready" 300 on_workstation kindling node status node4
     follow_manual nodes "Remove a node"
     within "the dead node is no longer Ready" 120 node_ready_is master3 Unknown

@@ -50,8 +50,17 @@ attach_seed() { # MACHINE
     install -D -m 600 -t "$work/state/nodes/$1/var/lib/cloud/seed/nocloud" "$work/seeds/$1"/{meta-data,network-config,user-data}
 }
 
-# Scenario: An upgraded 121c2fb cluster gets the node API as the manual describes.
-released_node_api() {
+# Scenario: Like `bootstrap`, with a secrets file of version 1, which has no keys for the node API. Needs WITHOUT=profile.
+bootstrap_without_node_api() {
+    install -m 600 agent/tests/data/released/121c2fb/secrets.toml "$work/secrets.toml"
+    "$kindling" secrets renew --secrets "$work/secrets.toml"
+    rm -r "$work/seeds"
+    render
+    bootstrap
+}
+
+# Scenario: After `bootstrap_without_node_api`, the cluster gets the node API as the manual describes.
+add_node_api() {
     local machine
     follow_manual certificates-and-secrets "Enable the node API on an existing cluster"
     for machine in "${machines[@]}"; do
@@ -61,5 +70,5 @@ released_node_api() {
         within "$machine serves the node API" 300 on_workstation kindling node status "$machine"
     done
     node_reports
-    cluster_works "with the node API"
+    all_asserted "with the node API"
 }

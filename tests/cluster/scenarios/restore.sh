@@ -153,7 +153,7 @@ etcd_is_off() { ! inside "$1" pgrep -x etcd; }
 # Scenario: A node takes a snapshot with the etcd tools of its image, and the workstation restores it.
 node_snapshot() {
     kubectl create configmap known-to-the-node
-    expect "the node takes a snapshot" 0 node take-snapshot "${members[0]}"
+    expect "the node takes a snapshot" 0 snapshot now --node "${members[0]}"
     kubectl create configmap later-than-the-node
     expect "it verifies" 0 snapshot verify "${members[0]}:latest"
     expect "it is restored" 0 restore "${members[0]}:latest" --yes

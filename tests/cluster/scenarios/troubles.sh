@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154  # shared with tests/cluster/ha
 # One upgrade to the next minor version, in which one thing after the other goes wrong:
-#   tests/cluster/upgrade stacked form troubles
+#   tests/cluster/upgrade stacked bootstrap troubles
 # MIXED=86400 has the cluster stay half upgraded for a day, and not for 30 s.
 
 # Scenario: One upgrade meets refused versions, a damaged file, a full disk, a lost coordinator, a new worker, power cuts and an automatic rollback. `MIXED=` sets the seconds with mixed versions (default: 30).

@@ -238,7 +238,7 @@ begun_anew() {
     within "kubeadm changes the first control plane" 1200 some_node_is upgrading-control-plane
     within "it is aborted" 60 upgrade_command abort
     wait "$watching" || fail "who watched the upgrade did not see its end"
-    eventually "the last line says so" 1 jq -se '.[-1] | .state == "aborted" and .wish == "abort" and .phase == "done"' "$work/upgrade"
+    eventually "the last line says so" 1 jq -se '.[-1] | .state == "aborted"' "$work/upgrade"
     upgrade_command "$UPDATE_FROM" --dry-run --json >"$work/plan"
     eventually "the next plan goes from the old version" 1 jq -e ".from == \"$version\" and .refusals == []" "$work/plan"
     ends_with 0 '^done' "$UPDATE_FROM" --yes
@@ -372,9 +372,10 @@ watcher_reports_replacement() { # PID
 
 # A released binary needs a route to the nodes.
 upgrade_command() {
-    local network=isolated
+    local network=isolated command=upgrade
+    [[ ! $1 =~ ^(status|watch|pause|resume|abort)$ ]] || command=rollout
     [[ $kindling != "${RELEASED_KINDLING-}" ]] || network=on_the_bridge
-    "$network" "$kindling" upgrade "$@" --cluster "$work/cluster.toml" --kubeconfig "$work/seeds/admin.conf"
+    "$network" "$kindling" "$command" "$@" --cluster "$work/cluster.toml" --kubeconfig "$work/seeds/admin.conf"
 }
 api_servers_are() { # VERSION
     local got

@@ -36,7 +36,7 @@ form_with_manifests() {
     set_key manifests '[{ source = "crd.yaml", mode = "sync" }, { source = "network.yaml" }, { source = "once.yaml" }, { source = "sync.yaml", mode = "sync" }]'
     set_key metrics '{ etcd = "0.0.0.0", kube_proxy = "0.0.0.0" }'
     render
-    form
+    bootstrap
     eventually "the object of the large CRD exists" 1 kubectl get widget first
     eventually "the other objects exist" 1 config_maps_are moved=1 once=1 removed=1 synced=1
     eventually "etcd serves its metrics to the network" 1 prints '^etcd_server_has_leader 1' curl -fsS "http://${address[${members[0]}]}:2381/metrics"

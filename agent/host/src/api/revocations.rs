@@ -21,7 +21,7 @@ use model::order::{Kind, Signature, Signer, Verifier};
 
 const NAME: &str = "kindling-revocations";
 
-/// The key of the [`SignedList`]. Each other key is an ID, for the nodes of release 0.4.0.
+/// The key of the [`SignedList`].
 const LIST: &str = "list.json";
 
 #[derive(Serialize, Deserialize)]
@@ -59,6 +59,5 @@ pub fn publish(api: &AdminClient<'_>, ids: &BTreeSet<Id>, signer: &Signer) -> Re
         metadata: Metadata::new(Some(KUBE_PUBLIC), NAME),
         data: Default::default(),
     })?;
-    let entries = ids.iter().map(|id| (id.to_string(), Some(String::new())));
-    public::change(api, NAME, entries.chain([(LIST.into(), Some(list))]).collect())
+    public::change(api, NAME, [(LIST.into(), Some(list))].into())
 }

@@ -71,10 +71,6 @@ pub struct StoredPlan {
 }
 
 impl StoredPlan {
-    pub fn unsigned(plan: &Plan) -> Self {
-        Self { text: text(plan), signature: None }
-    }
-
     pub fn signed(plan: &Plan, signer: &Signer) -> Result<Self, UnusableKey> {
         let text = text(plan);
         Ok(Self { signature: Some(signer.sign(Kind::Plan, &text)?), text })

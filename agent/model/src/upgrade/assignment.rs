@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::Plan;
 use crate::order::{Invalid, Kind, Signature, Signer, UnusableKey, Verifier};
 
 /// A step that the coordinator assigns to a node.
@@ -13,7 +12,7 @@ use crate::order::{Invalid, Kind, Signature, Signer, UnusableKey, Verifier};
 pub enum Task {
     /// Download the new image and write it to the inactive slot.
     Stage,
-    /// Upgrade the node's etcd member to the patch version in [`Plan::etcd`].
+    /// Upgrade the node's etcd member to the patch version in [`super::Update::etcd`].
     Etcd,
     /// Upgrade the node's control plane components with the new kubeadm, before the node reboots into the new image. In
     /// a rollback, revert kubeadm's changes instead.
@@ -51,7 +50,7 @@ pub struct Baseline {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assignment {
-    /// The ID of the upgrade plan that this assignment belongs to ([`Plan::id`]).
+    /// The ID of the upgrade plan that this assignment belongs to ([`super::Plan::id`]).
     pub plan: String,
     pub attempt: u32,
     pub task: Task,
@@ -84,12 +83,8 @@ impl Assignment {
         Ok(Self { signature: Some(signer.sign(Kind::Assignment, &self.signed_text(node))?), ..self })
     }
 
-    /// Checks that an administrator signed this assignment for the node `node`, unless `plan` waives the signature.
-    pub fn verify(&self, node: &str, plan: &Plan, verifier: Verifier<'_>) -> Result<(), Invalid> {
-        // An agent that cannot sign never assigns a revert.
-        if plan.unsigned_assignments && self.task != Task::Revert {
-            return Ok(());
-        }
+    /// Checks that an administrator signed this assignment for the node `node`.
+    pub fn verify(&self, node: &str, verifier: Verifier<'_>) -> Result<(), Invalid> {
         verifier.verify(Kind::Assignment, &self.signed_text(node), self.signature.as_ref())?;
         verifier.check_age(self.since)
     }

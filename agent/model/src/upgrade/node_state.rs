@@ -41,7 +41,6 @@ impl NodeStatus {
         if self.is_skipped(plan) && !self.is_upgraded(plan) {
             return NodeState::Skipped;
         }
-        // An agent of release 0.2.0 reports a revert as a failed boot, so check for a revert first.
         if self.is_reverted(plan) {
             return NodeState::Reverted;
         }

@@ -25,9 +25,6 @@ pub struct Options {
     /// Exit with code 1 if a certificate expires within this time
     #[arg(long, value_name = "DURATION", default_value = "30d", value_parser = duration::parse)]
     expires_within: Duration,
-    /// The older form of `--expires-within`, in days. It is kept for compatibility with earlier releases.
-    #[arg(long, hide = true, conflicts_with = "expires_within")]
-    days: Option<i64>,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -42,10 +39,10 @@ enum Command {
 #[derive(Debug, clap::Args)]
 struct RenewOptions {
     /// Renew a certificate if less than this percentage of its validity period remains
-    #[arg(long, alias = "left", value_name = "PERCENT", default_value_t = crate::certs::DEFAULT_REMAINING_PERCENT, value_parser = clap::value_parser!(u8).range(1..=99))]
+    #[arg(long, value_name = "PERCENT", default_value_t = crate::certs::DEFAULT_REMAINING_PERCENT, value_parser = clap::value_parser!(u8).range(1..=99))]
     remaining_percent: u8,
     /// Renew the control plane's certificates even if none expires soon
-    #[arg(long, alias = "now")]
+    #[arg(long)]
     force: bool,
     /// List the certificates that would be renewed; change nothing
     #[arg(long)]
@@ -96,10 +93,7 @@ pub fn run(options: &Options) -> CliResult {
     if let Some(Command::Renew(options)) = &options.command {
         return renew(options);
     }
-    let seconds = match options.days {
-        Some(days) => days.saturating_mul(24 * 3600),
-        None => options.expires_within.as_secs().try_into().unwrap_or(i64::MAX),
-    };
+    let seconds = options.expires_within.as_secs().try_into().unwrap_or(i64::MAX);
     show(time::Duration::seconds(seconds), options.json)
 }
 

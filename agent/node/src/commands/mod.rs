@@ -74,7 +74,7 @@ pub enum Command {
     #[command(hide = true)]
     ResumeApiServer,
     /// Report to keepalived whether this host should own the VIP (run by kindling-watcher.service)
-    #[command(hide = true, alias = "watch-endpoint")]
+    #[command(hide = true)]
     Watch,
 }
 

@@ -19,15 +19,12 @@ pub struct RoleFileFlag {
     /// The role file [default: /etc/kindling/role.toml]
     #[arg(long, value_name = "FILE")]
     role_file: Option<PathBuf>,
-    /// The role file as a positional argument. Earlier releases used this form instead of `--role-file`.
-    #[arg(hide = true, conflicts_with = "role_file", value_name = "ROLE_FILE")]
-    positional_role_file: Option<PathBuf>,
 }
 
 impl RoleFileFlag {
     /// Returns the role file path that was passed on the command line, if any.
     pub fn explicit_path(&self) -> Option<&Path> {
-        self.role_file.as_deref().or(self.positional_role_file.as_deref())
+        self.role_file.as_deref()
     }
 
     pub fn path(&self) -> &Path {

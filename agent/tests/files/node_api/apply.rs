@@ -8,35 +8,8 @@ use serde_json::{Value, json};
 use super::{Site, kubernetes};
 use model::config::change::{Change, Class, Difference};
 use model::config::trial::Phase;
-use model::pki::Pair;
 
 const WITHOUT_TWO_WORKERS: [&str; 6] = ["master1", "master2", "master3", "node1", "ha1", "ha2"];
-
-#[test]
-fn old_agents_are_named_and_nothing_starts() {
-    let Some(site) = Site::with_nodes(&WITHOUT_TWO_WORKERS) else { return };
-    kubernetes::serve(&site.cluster, &site.secrets.ca, |_| true);
-    // node2 has a node API without the new calls. node3 runs a released agent, which has no node API.
-    let config = site.config("node2");
-    kubernetes::serve_paths(
-        site.address("node2"),
-        &Pair { certificate: config.certificate, key: config.key },
-        Vec::new(),
-        |_| None,
-    );
-    site.script.lock().unwrap().changes = vec![Change::drift("/etc/hosts", Class::Reload, Vec::new())];
-    for command in ["apply", "reboot"] {
-        for node in ["node2", "node3"] {
-            site.expect(
-                &format!("{command} --cluster --yes"),
-                78,
-                &format!("{node}: the node's agent is too old"),
-            );
-        }
-        site.expect(&format!("{command} --cluster --skip node2 --skip node3"), 2, "add --yes");
-    }
-    assert_eq!(site.take_performed(), [""; 0]);
-}
 
 #[test]
 fn dry_run_tells_no_difference_from_a_difference_and_from_an_unknown_state() {

@@ -65,13 +65,13 @@ fn restore_fails_without_the_api_and_must_not_be_repeated() {
 #[test]
 fn rolling_reboot_needs_confirmation_and_stops_at_the_first_failure() {
     let Some(site) = Site::with_nodes(&["master1", "node1", "node2"]) else { return };
-    site.expect("node reboot", 2, "no node is selected");
-    site.expect("node reboot nod1", 78, "node1");
-    site.expect("node reboot node1", 2, "add --yes");
-    site.expect("node reboot node1 --dry-run --yes", 0, "nothing was changed");
+    site.expect("reboot --direct", 2, "no node is selected");
+    site.expect("reboot --direct nod1", 78, "node1");
+    site.expect("reboot --direct node1", 2, "add --yes");
+    site.expect("reboot --direct node1 --dry-run --yes", 0, "nothing was changed");
     assert!(site.take_performed().is_empty());
     site.script.lock().unwrap().failing = "node1 reboot".into();
-    site.expect("node reboot node1,node2 --yes", 1, "node2: skipped after an earlier failure");
+    site.expect("reboot --direct node1,node2 --yes", 1, "node2: skipped after an earlier failure");
     assert_eq!(site.take_performed(), ["master1 drain", "node1 reboot", "master1 uncordon"]);
 }
 
@@ -80,7 +80,7 @@ fn last_working_load_balancer_is_not_stopped() {
     let Some(site) = Site::with_nodes(&["ha1"]) else { return };
     site.expect("node shutdown ha1 --yes", 1, "the only load-balancer node that is ready");
     site.boot("ha2", "ha2");
-    site.expect("node reboot ha1 --dry-run", 0, "nothing was changed");
+    site.expect("reboot --direct ha1 --dry-run", 0, "nothing was changed");
     assert!(site.take_performed().is_empty());
 }
 
@@ -144,7 +144,7 @@ fn snapshot_commands_and_direct_reboots_use_the_node_api() {
     let Some(site) = Site::with_nodes(&["master1", "master2", "node1"]) else { return };
     site.expect("snapshot now", 0, "warning: master3: 10.0.0.103");
     site.expect("snapshot now --node master2", 0, "");
-    site.expect("node take-snapshot master1", 0, "");
+    site.expect("snapshot now --node master1", 0, "");
     let taken = ["master1", "master2", "master2", "master1"].map(|node| format!("{node} take-snapshot"));
     assert_eq!(site.take_performed(), taken);
     site.expect("snapshot now --node master3", 1, "not responding");

@@ -7,7 +7,7 @@ use host::server::Response;
 use model::config::change::{Change, Class};
 
 const BUDGET: &str = "the drain of node1 cannot finish: PodDisruptionBudget shop/keep allows 1 disruption(s)";
-const DIRECT: [&str; 5] = ["reboot --direct", "node reboot", "node shutdown", "node reset", "node remove"];
+const DIRECT: [&str; 4] = ["reboot --direct", "node shutdown", "node reset", "node remove"];
 
 /// Serves a cluster in which no pod can leave node1. That node has a pod without a controller, and two replicas.
 fn site(has_budget: bool) -> Option<Site> {

@@ -21,7 +21,8 @@ enum Rival {
 fn finished(id: &str, version: &str) -> Value {
     let plan = Plan::for_work(id, Work::Reboot, "v1.37.2".parse().unwrap(), Default::default());
     let spec = UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: 0 };
-    let mut data = config_map(&spec, &StoredPlan::unsigned(&spec.plan)).data;
+    let mut data = config_map(&spec, &StoredPlan::default()).data;
+    data.insert("plan".into(), json!(spec.plan).to_string());
     data.insert("phase".into(), "\"done\"".into());
     json!({ "metadata": { "name": "kindling-upgrade", "uid": "1", "resourceVersion": version }, "data": data })
 }

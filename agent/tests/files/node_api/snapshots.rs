@@ -95,7 +95,7 @@ fn latest_is_never_the_replaced_data_and_force_is_sent_only_if_given() {
 fn damaged_replaced_data_is_listed_but_is_no_finding() {
     let Some((site, _)) = site() else { return };
     site.script.lock().unwrap().snapshots[1]["damage"] = "a torn page".into();
-    site.expect("node snapshots master1", 0, "a torn page");
+    site.expect("snapshot list --node master1", 0, "a torn page");
     let fleet = site.fleet("seeds/admin.pem");
     assert!(
         super::findings(&fleet)

@@ -20,16 +20,14 @@ use model::text::output::short_list;
 pub struct Generation<'a> {
     fleet: &'a Fleet,
     cluster_file: &'a Path,
-    /// Empty if the agents predate the ledger. `None` if no control plane node has responded.
+    /// `None` if no control plane node has responded.
     ledger: Option<Summary>,
     digest: Option<String>,
 }
 
 impl<'a> Generation<'a> {
     pub fn read(fleet: &'a Fleet, cluster_file: &'a Path) -> Self {
-        let summaries = ledger::summaries(fleet);
-        let ledger =
-            ledger::combine(&summaries).or_else(|| ledger::has_old_agent(&summaries).then(Summary::default));
+        let ledger = ledger::combine(&ledger::summaries(fleet));
         Self { fleet, cluster_file, ledger, digest: versions::current(cluster_file) }
     }
 

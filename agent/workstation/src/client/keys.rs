@@ -7,7 +7,7 @@ use serde::de::IgnoredAny;
 use time::OffsetDateTime;
 
 use super::diff::Diff;
-use super::node_api::{Cause, Fleet, NodeError, Runner, old_agents};
+use super::node_api::{Fleet, NodeError, Runner};
 use super::trial;
 use crate::project::cluster_file::{Cluster, Node};
 use crate::project::secrets::Secrets;
@@ -80,16 +80,7 @@ impl<'a> Keys<'a> {
 
     pub fn compare(&self, fleet: &Fleet, node: &Node) -> Result<Comparison, NodeError> {
         let request = CompareRequest { config: self.config(node)?, scope: Scope::default() };
-        fleet.call(node, &Call::Compare(Box::new(request))).map_err(|error| {
-            // An earlier agent rejects the request as malformed. It has no ledger either.
-            let probe =
-                (error.reason == Cause::Failed).then(|| fleet.get::<IgnoredAny>(node, View::Ledger).err());
-            old_agents::explain(
-                node,
-                None,
-                probe.flatten().filter(|it| it.reason == Cause::Unsupported).unwrap_or(error),
-            )
-        })
+        fleet.call(node, &Call::Compare(Box::new(request)))
     }
 
     /// Returns a client for a node that has missed a rotation of the node API's secret.

@@ -64,7 +64,7 @@ pub fn apply(
             .map(|it| it.filter(|trial| trial.revision == revision))
     };
     if let Err(error) = Runner::new(previous.unwrap_or(fleet), false, false).run(node, operation) {
-        // A node of release 0.3.0 may reboot before it has reported the operation's result. Only the trial survives that.
+        // A node may lose power before it has reported the operation's result. Only the trial survives that.
         let Ok(Some(_)) = read_trial() else { return Err(error) };
         runner.report(node, "the change has started");
     }

@@ -18,7 +18,7 @@ use crate::client::disruption::Forecast;
 use crate::client::kubernetes::refused;
 use crate::client::kubernetes::token::{self, ApiAccess};
 use crate::client::ledger::{self, Owner};
-use crate::client::node_api::{Fleet, NodeError, Runner, old_agents};
+use crate::client::node_api::{Fleet, NodeError, Runner};
 use crate::client::rollout::refusal::Refusal;
 use crate::client::rollout::status::Status;
 use crate::client::rollout::store::Base;
@@ -313,7 +313,7 @@ impl Flags {
     ) -> Option<Exit> {
         let outdated = generation.refusals(diff, self.replace_generation);
         let refusals = Vec::from_iter(refusals(diff).chain(outdated).chain(blockers));
-        let failure = old_agents::exit_for(diff.errors.values());
+        let failure = (!diff.errors.is_empty()).then_some(Exit::Failed);
         let mut text = diff.to_string();
         if let Some(current) = generation.current().filter(|_| diff.changes().next().is_some()) {
             text.insert_str(0, &format!("the cluster has {}\n", ledger::describe(current)));

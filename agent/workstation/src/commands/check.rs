@@ -32,10 +32,6 @@ pub struct CheckOptions {
 }
 
 impl CheckOptions {
-    pub fn reads_secrets(&self) -> bool {
-        self.secrets.is_some()
-    }
-
     pub fn run(mut self, cx: &Context) -> Exit {
         if self.files.is_empty() || self.cluster_file.is_given() {
             self.files.push(self.cluster_file.path().into());

@@ -186,19 +186,6 @@ pub enum SchemaOf {
 }
 
 impl Command {
-    /// Whether the command reads a secrets file, which may be encrypted.
-    pub fn reads_secrets(&self) -> bool {
-        match self {
-            Self::New(options) => options.reads_secrets(),
-            Self::Check(options) => options.reads_secrets(),
-            Self::Node(options) => options.reads_secrets(),
-            Self::Secrets { what } => !matches!(what, secrets::SecretsCommand::Recover(_)),
-            Self::Deploy(_) | Self::Destroy(_) => true,
-            Self::Render(_) | Self::Kubeconfig(_) | Self::Operator { .. } | Self::Support(_) => true,
-            _ => false,
-        }
-    }
-
     /// Whether the command has its own `--proxy`, which is for the downloads of a bake.
     pub fn has_download_proxy(&self) -> bool {
         matches!(self, Self::Doctor(_) | Self::Image { .. })
@@ -208,7 +195,7 @@ impl Command {
         match self {
             Self::Doctor(options) => options.run(cx),
             Self::Image { what } => what.run(cx),
-            Self::New(options) => options.run(cx),
+            Self::New(options) => options.run(),
             Self::Adopt(options) => options.run(),
             Self::Secrets { what } => what.run(cx),
             Self::Deploy(options) => options.run(cx),

@@ -5,9 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::builder::PossibleValuesParser;
 use time::OffsetDateTime;
 
-use super::flags::Context;
-use super::secrets::{Recipients, renew, would};
-use crate::project::directory::SECRETS_FILE;
+use super::secrets::{Recipients, would};
 use crate::project::new;
 use model::error::{CliResult, Exit};
 
@@ -19,9 +17,6 @@ pub struct Options {
     /// Start from an example; `template` shows every key as a comment
     #[arg(long, value_parser = PossibleValuesParser::new(new::names()))]
     example: Option<String>,
-    /// The released spelling of `kindling secrets renew`.
-    #[arg(long, hide = true, conflicts_with_all = ["example", "age_recipient", "age_recipients_file"])]
-    renew: bool,
     #[command(flatten)]
     recipients: Recipients,
     /// Print the files that would be written; change nothing
@@ -30,14 +25,7 @@ pub struct Options {
 }
 
 impl Options {
-    pub fn reads_secrets(&self) -> bool {
-        self.renew
-    }
-
-    pub fn run(self, cx: &Context) -> CliResult {
-        if self.renew {
-            return renew(&cx.secrets(&self.directory.join(SECRETS_FILE)), self.dry_run);
-        }
+    pub fn run(self) -> CliResult {
         let (example, now) = (self.example.as_deref(), OffsetDateTime::now_utc());
         let paths = new::create_for(&self.directory, example, self.recipients.read()?, now, self.dry_run)?;
         if self.dry_run {

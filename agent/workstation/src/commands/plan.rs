@@ -19,10 +19,6 @@ pub struct PlanTarget {
 }
 
 impl PlanTarget {
-    pub fn reads_secrets(&self) -> bool {
-        self.node.is_some()
-    }
-
     /// Returns the node's spec, as its role file would have it. Returns `None` if a role file is to be planned instead.
     pub fn node_spec(&self, cx: &Context, has_role_file: bool) -> Result<Option<NodeSpec>, CliError> {
         let has_inputs = self.inputs.cluster_file.is_given() || self.inputs.secrets_file.is_given();

@@ -11,7 +11,6 @@ use super::flags::Selector;
 use super::flags::rollout::{LaunchFlags, print_checks};
 use super::rolling::{Goal, Rollout, probe};
 use crate::client::disruption::Forecast;
-use crate::client::node_api::old_agents;
 use crate::client::rollout::refusal::{Reason, Refusal};
 use crate::console;
 use crate::lifecycle::pods::PodGuard;
@@ -87,10 +86,7 @@ impl Options {
         let (nodes, absent): (Vec<_>, Vec<_>) =
             needed.partition(|node| !node.role.runs_kubelet() || live(node).is_some());
         let responses = fleet.each(&nodes, |node| fleet.get::<IgnoredAny>(node, View::Trial)).into_iter();
-        let errors =
-            BTreeMap::from_iter(responses.filter_map(|(node, it)| {
-                Some((&node.name, old_agents::explain(node, live(node), it.err()?)))
-            }));
+        let errors = BTreeMap::from_iter(responses.filter_map(|(node, it)| Some((&node.name, it.err()?))));
         let target = |node: &Node| {
             let outage = match node.role {
                 role if role == fleet.cluster.etcd_role() => Outage::Etcd,
@@ -116,7 +112,7 @@ impl Options {
             }
         }
         let failure =
-            old_agents::exit_for(errors.values()).or((!refusals.is_empty()).then_some(Exit::Config));
+            (!errors.is_empty()).then_some(Exit::Failed).or((!refusals.is_empty()).then_some(Exit::Config));
         let names = Vec::from_iter(plan.targets.keys().map(String::as_str));
         flags.console().print(format!("drain and reboot {} node(s): {}", names.len(), names.join(", ")));
         forecast.print_if_harmless(flags.console());

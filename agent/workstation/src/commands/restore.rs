@@ -108,17 +108,13 @@ impl Flags {
         preview.run(plan.first, restore.clone())?;
         keys.verify_for_external_etcd(&preview, source)?;
         self.review_and_run(&preview, request, plan, |runner| {
-        // The node may have removed the upload during the prompt. That must show before any member is fenced.
-        if !request.yes {
-            runner.check(plan.first, restore.clone())?;
-        }
-        keys.share_for_external_etcd()?;
-        let result = execute(runner, plan, restore);
-        if plan.has_revocations && keys.has_old_agent() {
-            runner.print("next: run `kindling operator sync`, because these nodes' agent is too old to repeat the revocations");
-        }
-        result
-    })
+            // The node may have removed the upload during the prompt. That must show before any member is fenced.
+            if !request.yes {
+                runner.check(plan.first, restore.clone())?;
+            }
+            keys.share_for_external_etcd()?;
+            execute(runner, plan, restore)
+        })
     }
 
     fn undo(&self, fleet: &Fleet, request: &Request<'_>) -> CliResult {

@@ -28,7 +28,7 @@ pub fn run(access: &ClusterAccess, credential: &CredentialFlag, json: bool) -> C
         ));
     }
     Console { json }.result(&status, &status);
-    Ok(if status.well { Exit::Done } else { Exit::Failed })
+    Ok(if status.findings.is_empty() { Exit::Done } else { Exit::Failed })
 }
 
 /// Prints the nodes' reports and the findings if the Kubernetes API has failed.
@@ -37,11 +37,11 @@ fn print_without_api(fleet: Option<&Fleet>, observed: &Observation, status: &Clu
     let reports = nodes.filter_map(|node| Some((node, observed.reports.get(node.name.as_str())?.clone())));
     let reports = Vec::from_iter(reports);
     if json {
-        let ClusterStatus { version, state, well, findings, notes, .. } = status;
+        let ClusterStatus { version, state, findings, notes, .. } = status;
         let reports = Vec::from_iter(reports.iter().map(results::entry));
         println!(
             "{:#}",
-            json!({ "version": version, "state": state, "well": well, "findings": findings, "notes": notes, "node_reports": reports })
+            json!({ "version": version, "state": state, "findings": findings, "notes": notes, "node_reports": reports })
         );
     } else if observed.responses().next().is_some() {
         println!("{}", reports::table_of(&reports));

@@ -37,7 +37,7 @@ pub struct UpFlags {
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_or_seconds)]
     timeout: Option<Duration>,
     /// Delete the existing nodes with their disks, and create new ones
-    #[arg(long, alias = "restart", conflicts_with = "power_cycle")]
+    #[arg(long, conflicts_with = "power_cycle")]
     recreate: bool,
     /// Cut the power of all nodes, then boot them from the same disks
     #[arg(long)]

@@ -6,7 +6,7 @@ use time::OffsetDateTime;
 use super::ending::RolloutEnding;
 use super::flags::rollout::{OverrideFlags, Pace};
 use super::prompt::confirm_rollout;
-use super::rollout::{Common, Control, DryRun, SourceFlags, rollback};
+use super::rollout::{Common, DryRun, SourceFlags, rollback};
 use crate::client::disruption::Forecast;
 use crate::client::kubernetes::refused;
 use crate::client::ledger;
@@ -16,7 +16,7 @@ use crate::client::rollout::refusal::Refusal;
 use crate::client::rollout::session::Session;
 use crate::client::rollout::status::Status;
 use crate::client::rollout::store::Base;
-use crate::client::rollout::{RolloutOptions, unhealthy};
+use crate::client::rollout::unhealthy;
 use crate::console::{self};
 use crate::project::cluster_file::Cluster;
 use crate::upgrade::compatibility::KUBELET_CONFIG;
@@ -26,7 +26,7 @@ use crate::upgrade::prechecks::refusals;
 use crate::upgrade::source::{Image, inspect};
 use crate::upgrade::warning::{Reason, Warning};
 use crate::upgrade::warnings::warnings;
-use crate::upgrade::{cri_socket, kube_proxy, pausing_agent, resume, slots, stage_only};
+use crate::upgrade::{agents, kube_proxy, slots, stage_only};
 use host::api::cluster_configuration::{self, ClusterConfiguration};
 use host::api::objects::Pod;
 use host::api::paths::KUBE_SYSTEM;
@@ -40,7 +40,6 @@ use model::upgrade::{State, UpgradeSpec};
 
 #[derive(Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]
-#[command(mut_subcommands(|it| { let is_alias = it.get_name() != "rollback"; it.hide(is_alias) }))]
 #[group(id = "upgrade-options")]
 pub struct Options {
     #[command(subcommand)]
@@ -51,19 +50,16 @@ pub struct Options {
     #[arg(long, value_name = "SHA256")]
     sums: Option<String>,
     /// Run the pre-checks and print the plan; change nothing
-    #[arg(long, alias = "plan")]
+    #[arg(long)]
     dry_run: bool,
     /// Only download the image to the nodes, for a later upgrade; this overwrites the image that a rollback needs
-    #[arg(long, conflicts_with_all = ["windows", "force_drain", "snapshot"])]
+    #[arg(long, conflicts_with_all = ["windows", "force_drain"])]
     stage_only: bool,
     /// Do not prompt for confirmation
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
     pace: Pace,
-    /// The drain timeout in minutes. `--drain` is the old name of `--drain-timeout`, kept for compatibility.
-    #[arg(long, hide = true, conflicts_with = "drain_timeout", value_parser = clap::value_parser!(u64).range(1..1440))]
-    drain: Option<u64>,
     /// Do not upgrade the load balancers and external etcd nodes
     #[arg(long)]
     nodes_only: bool,
@@ -77,8 +73,6 @@ pub struct Options {
 
 #[derive(Debug, clap::Subcommand)]
 enum Subcommand {
-    #[command(flatten)]
-    Control(Control),
     /// Roll all nodes back to the previous image, if that is still possible
     Rollback {
         /// Do not prompt for confirmation
@@ -95,7 +89,7 @@ impl Options {
     pub fn run(&self) -> CliResult {
         match &self.subcommand {
             None => self.start(),
-            Some(Subcommand::Control(control)) => control.run(&self.common),
+
             Some(Subcommand::Rollback { yes, overrides, mode }) => {
                 let roll_back = |session: &Session, cluster: Option<&Cluster>| {
                     rollback::run(
@@ -127,7 +121,7 @@ impl Options {
     }
 
     fn begin(&self, session: &Session, source: &str, cluster: Option<&Cluster>) -> CliResult {
-        let (overrides, has_snapshot) = (&self.overrides.get(), self.source_flags.has_snapshot()?);
+        let overrides = &self.overrides.get();
         let image = inspect(source, self.sums.as_deref())?;
         let kube = &session.kube;
         let nodes = kube.nodes().map_err(refused)?;
@@ -147,9 +141,10 @@ impl Options {
         let (delivery, recipients) =
             (self.source_flags.delivery(&self.common, overrides), recipients(&before, &image));
         let mut refusals = refusals(&before, &image);
-        refusals.extend(pausing_agent::refusal(&before, &image, &delivery.fleet));
+        let agents = agents::Agents::read(&before, &delivery.fleet);
+        refusals.extend(agents.refusal(&before, &image, cluster));
         if self.stage_only && refusals.is_empty() {
-            refusals = stage_only::refusals(&before, &image, &delivery.fleet);
+            refusals.extend(stage_only::refusal(&before));
         }
         if refusals.is_empty() && self.report_unneeded(session, &before, &image, &delivery.fleet)? {
             return Ok(Exit::Done);
@@ -162,7 +157,12 @@ impl Options {
         } else {
             Default::default()
         };
-        if !self.show(session, &before, &pods, &image, refusals, &forecast)? {
+        let mut found = Vec::new();
+        if refusals.is_empty() {
+            found = warnings(kube, &before, &pods, &forecast, image.kubernetes).map_err(refused)?;
+            found.extend(agents.warning());
+        }
+        if !self.show(session, &before, &image, refusals, found, &forecast) {
             return Ok(Exit::Config);
         }
         if self.dry_run {
@@ -175,7 +175,7 @@ impl Options {
         let ending = RolloutEnding::begin(session, cluster, delivery.fleet.as_ref().ok())
             .within(self.pace.health_timeout);
         if !self.stage_only {
-            cri_socket::annotate_nodes(kube).and_then(|()| kube_proxy::pin_mode(kube)).map_err(refused)?;
+            kube_proxy::pin_mode(kube).map_err(refused)?;
         }
         let url = delivery.offer(&image, etcd(&before, &image), &nodes, &recipients)?;
         let mut upgrade_spec = self.plan(&before, &image, url);
@@ -188,7 +188,7 @@ impl Options {
                     || recipients.iter().any(|name| name == node.name.as_str())
             });
         }
-        let exit = ending.finish(&resume::watch_to_the_end(session, &upgrade_spec.plan.id, has_snapshot)?);
+        let exit = ending.finish(&session.watch(Some(&upgrade_spec.plan.id))?);
         if self.stage_only
             && exit == Exit::Done
             && session.upgrade_state().is_ok_and(|it| it.state() == State::Done)
@@ -228,16 +228,11 @@ impl Options {
     }
 
     fn plan(&self, before: &ClusterState<'_>, image: &Image, url: String) -> UpgradeSpec {
-        let options = RolloutOptions { drain: self.drain_minutes(), ..self.pace.options() };
-        let mut spec = upgrade_spec(before, image, url, options, OffsetDateTime::now_utc());
+        let mut spec = upgrade_spec(before, image, url, self.pace.options(), OffsetDateTime::now_utc());
         if self.stage_only {
             spec.plan = spec.plan.stage_only(&recipients(before, image));
         }
         spec
-    }
-
-    fn drain_minutes(&self) -> u64 {
-        self.drain.unwrap_or(self.pace.options().drain)
     }
 
     /// Prints the upgrade plan, the failed pre-checks and the warnings. Returns whether all pre-checks passed.
@@ -245,25 +240,20 @@ impl Options {
         &self,
         session: &Session,
         before: &ClusterState<'_>,
-        pods: &[Pod],
         image: &Image,
         mut refusals: Vec<Refusal>,
+        mut warnings: Vec<Warning>,
         forecast: &Forecast,
-    ) -> Result<bool, StepError> {
+    ) -> bool {
         let planned = self.plan(before, image, String::new());
         let plan = describe(before, &planned.plan, &Durations::read(session.durations.as_deref()));
         session.console.print(&plan);
         forecast.print_if_harmless(session.console);
-        let mut warnings = if refusals.is_empty() {
-            warnings(&session.kube, before, pods, forecast, image.kubernetes).map_err(refused)?
-        } else {
-            Vec::new()
-        };
         warnings.extend(self.no_cluster_file(before));
         refusals.extend(forecast.refusals());
         refusals.iter().for_each(console::error);
         self.print_findings(before, image, &plan, &refusals, &warnings, forecast);
-        Ok(refusals.is_empty())
+        refusals.is_empty()
     }
 
     fn no_cluster_file(&self, before: &ClusterState<'_>) -> Option<Warning> {
@@ -289,7 +279,7 @@ impl Options {
             let state = if refusals.is_empty() { "ready" } else { "refused" };
             let plan = json!({ "version": 1, "state": state, "image": image.version, "from": from(before),
                 "to": image.kubernetes, "plan": plan.to_string(), "steps": plan.steps, "estimated_minutes": plan.minutes,
-                "drain_timeout_minutes": self.drain_minutes(), "refusals": refusals, "warnings": messages, "warning_details": warnings,
+                "drain_timeout_minutes": self.pace.options().drain, "refusals": refusals, "warnings": messages, "warning_details": warnings,
                 "disruptions": forecast.effects() });
             println!("{plan}");
         }

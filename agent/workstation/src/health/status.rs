@@ -11,8 +11,6 @@ pub struct ClusterStatus {
     pub version: u32,
     pub server: String,
     pub state: Health,
-    /// The released spelling of `state`: whether there are no findings.
-    pub well: bool,
     pub kubernetes: String,
     pub nodes: Vec<NodeRow>,
     pub control_planes: Vec<PlaneRow>,

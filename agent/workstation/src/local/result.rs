@@ -63,14 +63,8 @@ pub struct NodeResult {
     pub ready_after: Option<f64>,
     pub console: PathBuf,
     /// For a node that is not ready, the last lines of its console or of the driver's log.
-    #[serde(flatten, serialize_with = "serialize_log_end")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub log_end: Vec<String>,
-}
-
-/// Writes the lines under both released keys, `last_words` (0.1.0) and `log_end` (0.2.0), unless there are none.
-fn serialize_log_end<S: serde::Serializer>(lines: &[String], serializer: S) -> Result<S::Ok, S::Error> {
-    let keys = ["log_end", "last_words"].into_iter().filter(|_| !lines.is_empty());
-    serializer.collect_map(keys.map(|key| (key, lines)))
 }
 
 /// How many console lines the result includes.
@@ -270,23 +264,5 @@ impl fmt::Display for UpResult {
         // The binary as it was invoked, because it may not be in the PATH.
         let program = std::env::args().next().unwrap_or_else(|| "kindling".into());
         write!(f, "  to remove: {} down --state {}", shell::argument(program), shell::argument(&self.state))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-    use serde_json::value::Serializer;
-
-    use super::serialize_log_end;
-
-    #[test]
-    fn the_end_of_a_log_has_both_released_keys() {
-        let lines = ["panic".to_owned()];
-        assert_eq!(
-            serialize_log_end(&lines, Serializer).ok(),
-            Some(json!({ "log_end": lines, "last_words": lines }))
-        );
-        assert_eq!(serialize_log_end(&[], Serializer).ok(), Some(json!({})));
     }
 }

@@ -10,7 +10,7 @@ use host::input_file;
 use model::error::{Diagnostic, Exit};
 use model::node_api::call::{Call, View};
 use model::status::LocalRecord;
-use model::status::{Moment, MomentKind, Status, StepState, VipMove};
+use model::status::{Moment, Status, VipMove};
 
 /// The most bytes of a record: a serial log of months.
 const MAX_RECORD_BYTES: u64 = 16 << 20;
@@ -155,7 +155,7 @@ impl Records {
             record.role = Some(status.role.clone());
         }
         record.vip.extend(&status.vip);
-        record.status = if status.history.is_empty() { last_run(&status) } else { status.history };
+        record.status = status.history;
     }
 
     /// Adds a serial log, and returns whether it has agent output. `stem` is the node's name if the log has none.
@@ -177,7 +177,7 @@ impl Records {
         let mut moves: Vec<(String, Vec<VipMove>)> = Vec::new();
         let mut notes = Vec::new();
         for (name, mut record) in self.nodes {
-            // The status file has every run, unless an older agent wrote it; the log may have been cut.
+            // The status file has every run; the log may have been cut.
             let by_status =
                 !record.status.is_empty() && (record.status.len() > 1 || record.serial.is_empty());
             let (moments, exact) =
@@ -235,39 +235,4 @@ fn place_inexact(nodes: &mut [Node]) {
     for node in nodes.iter_mut().filter(|n| !n.exact) {
         node.shift(node.powered_on.unwrap_or(first) - node.runs.first().map_or(0.0, |r| r.started));
     }
-}
-
-/// The last run of a status file without a history, as older agents wrote it.
-fn last_run(status: &Status) -> Vec<Moment> {
-    let mut moments = Vec::new();
-    let mut add =
-        |up: f64, n: usize, step: &str, event: MomentKind, seconds: Option<f64>, text: Option<String>| {
-            let (run, at) = (status.runs, status.started as f64 + up);
-            let remedy = status.failure.as_ref().filter(|f| f.step == step).map(|f| f.remedy.clone());
-            let (step, works) = (step.to_owned(), false);
-            moments.push(Moment { run, at, up, n, step, event, text, works, remedy, seconds });
-        };
-    add(0.0, 0, &status.node, MomentKind::Started, None, None);
-    for (n, step) in status.steps.iter().enumerate() {
-        let Some(at) = step.at else { continue };
-        let end = at + step.seconds.unwrap_or(0.0);
-        match step.state {
-            StepState::Done => add(end, n + 1, &step.id, MomentKind::Done, step.seconds, None),
-            StepState::Unchanged => add(end, n + 1, &step.id, MomentKind::Unchanged, step.seconds, None),
-            StepState::Failed => {
-                add(status.seconds, n + 1, &step.id, MomentKind::Failed, None, step.detail.clone())
-            }
-            StepState::Running => {
-                add(at, n + 1, &step.id, MomentKind::Started, None, None);
-                add(status.seconds, n + 1, &step.id, MomentKind::Waiting, None, step.detail.clone());
-            }
-            StepState::Pending => {}
-        }
-    }
-    match status.state {
-        model::status::State::Done => add(status.seconds, 0, &status.node, MomentKind::Done, None, None),
-        model::status::State::Failed => add(status.seconds, 0, &status.node, MomentKind::Failed, None, None),
-        model::status::State::Running => {}
-    }
-    moments
 }

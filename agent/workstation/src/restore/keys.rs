@@ -40,10 +40,6 @@ impl<'f> Keys<'f> {
         Self { fleet, summaries: ledger::summaries(fleet), secrets }
     }
 
-    pub fn has_old_agent(&self) -> bool {
-        ledger::has_old_agent(&self.summaries)
-    }
-
     fn is_external(&self) -> bool {
         self.fleet.cluster.etcd_role() == RoleName::Etcd
     }
@@ -77,9 +73,7 @@ impl<'f> Keys<'f> {
             || self.summaries.iter().filter(|(node, _)| owner.is_none_or(|name| *name == node.name));
         let (node, result) =
             candidates().min_by_key(|(_, it)| it.is_err()).expect("a cluster has a control plane node");
-        result
-            .as_ref()
-            .map_err(|error| crate::client::node_api::old_agents::explain(node, None, error.clone()))?;
+        result.as_ref().map_err(Clone::clone)?;
         let upload = Id::random()?;
         let verify = Operation::VerifySnapshot { snapshot: source.on_the_node(&upload) };
         let result = source.upload(runner, node, &upload).and_then(|()| Ok(runner.run(node, verify)?));
@@ -95,7 +89,7 @@ impl<'f> Keys<'f> {
         let encrypts =
             cluster.setup.encryption.encrypts || cluster.arguments.api_server_args.contains_key(FLAG);
         let has_verifier = successes(&self.summaries).next().is_some();
-        if self.is_external() && (has_verifier || (encrypts && !self.has_old_agent())) {
+        if self.is_external() && (has_verifier || encrypts) {
             self.verify(runner, source)?;
         }
         Ok(())

@@ -21,8 +21,6 @@ pub struct Plan<'n> {
     pub followers: Vec<&'n Node>,
     pub lost_members: Vec<&'n Node>,
     pub other_unreachable: Vec<&'n Node>,
-    /// Whether the snapshot may contain the RBAC bindings of a revoked operator.
-    pub has_revocations: bool,
 }
 
 pub fn names(nodes: &[&Node]) -> Vec<String> {
@@ -78,7 +76,6 @@ impl<'n> Plan<'n> {
                 .collect(),
             lost_members,
             other_unreachable,
-            has_revocations: successes(health).any(|(_, status)| !status.revoked.is_empty()),
         })
     }
 

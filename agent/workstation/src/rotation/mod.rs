@@ -115,7 +115,7 @@ impl Rotator<'_> {
     /// Continues the saved rotation to its end, or until the phase `until` has been rolled out. Returns the secrets.
     pub fn run(&self, mut secrets: Secrets, until: Option<Phase>) -> Result<Secrets, CliError> {
         while let Some(phase) = phase(&secrets) {
-            let ledger = self.record(&secrets, &secrets)?;
+            self.record(&secrets, &secrets)?;
             self.console.print(format!("phase {phase}: {}", purpose(&secrets, phase)));
             self.console.event(&json!({ "version": 1, "phase": phase }));
             self.write_outputs(&secrets)?;
@@ -128,10 +128,6 @@ impl Rotator<'_> {
             }
             // The nodes are the same in the phase `restart`, but one may have been added or reverted since.
             self.roll_out(&secrets, phase != Phase::Restart)?;
-            if self.force {
-                // The agent of release 0.4.0 discards its ledger if it stops trusting a CA that the file lacks.
-                Owner::new(self.cluster, &secrets)?.exchange(&ledger)?;
-            }
             if phase == Phase::Sign {
                 self.replace_tokens(&secrets)?;
             }

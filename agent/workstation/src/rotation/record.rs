@@ -26,10 +26,6 @@ impl Rotator<'_> {
             .propose(&owner.read()?.identity, self.force)
             .map_err(|conflict| ledger::outdated(self.file.path(), conflict, Exit::Failed))?;
         let ledger = owner.exchange(&Ledger { identity, ..Ledger::default() })?;
-        // The agent of release 0.4.0 has no such record. Each of its nodes refuses an outdated file by itself.
-        if ledger.identity.is_empty() {
-            return Ok(ledger);
-        }
         if ledger.identity.current() != Some(&next.key_state()) {
             return Err(CliError::new(
                 Exit::Failed,

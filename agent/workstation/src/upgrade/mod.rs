@@ -1,12 +1,11 @@
 //! Plans, checks, resumes and rolls back upgrades, and delivers their images.
 
+pub mod agents;
 pub mod compatibility;
-pub mod cri_socket;
 pub mod delivery;
 pub mod describe;
 mod edits;
 pub mod kube_proxy;
-pub mod pausing_agent;
 pub mod plan;
 pub mod prechecks;
 pub mod resume;

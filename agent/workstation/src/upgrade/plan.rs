@@ -6,7 +6,6 @@ use time::OffsetDateTime;
 
 use super::slots::Slots;
 use super::source::Image;
-use crate::client::node_api::old_agents::signs_orders;
 use crate::client::rollout::overrides::Overrides;
 use crate::client::rollout::{RolloutOptions, seconds};
 use crate::project::cluster_file::Cluster;
@@ -108,12 +107,6 @@ pub fn all_upgraded(
     members.iter().all(is_done).then_some(members)
 }
 
-/// Returns the names of the control plane nodes that run the agent of release 0.2.0 or an earlier agent.
-pub fn released_control_planes(before: &ClusterState<'_>) -> Vec<String> {
-    let nodes = before.nodes.iter().filter(|node| node.is_control_plane() && !signs_orders(node));
-    nodes.map(|node| node.name().to_owned()).collect()
-}
-
 /// Builds the spec of a new upgrade, ready to be written to the cluster.
 pub fn upgrade_spec(
     before: &ClusterState<'_>,
@@ -132,8 +125,6 @@ pub fn upgrade_spec(
         before: previous_image(before.nodes, &image.version),
         machines: machines(before),
         health_timeout: Some(health_timeout),
-        unsigned_assignments: !released_control_planes(before).is_empty(),
-        unsigned_rollback: !before.nodes.iter().all(signs_orders),
         publisher_signature: image.signature.clone(),
         ..Plan::new(&id, &image.version, from, image.kubernetes, source)
     };

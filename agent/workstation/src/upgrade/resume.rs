@@ -1,6 +1,5 @@
-//! Resumes a rollout. An upgrade may need its image again, or may have stopped at a node that cannot take snapshots.
+//! Resumes a rollout. An upgrade may need its image again.
 
-use super::cri_socket;
 use super::delivery::Delivery;
 use super::plan::nodes_needing_download;
 use super::prechecks::{PUBLISHED_CREDENTIALS, PUBLISHED_CREDENTIALS_REMEDY};
@@ -9,15 +8,14 @@ use crate::client::kubernetes::refused;
 use crate::client::node_api::Fleet;
 use crate::client::rollout::overrides::Overrides;
 use crate::client::rollout::session::Session;
-use crate::client::rollout::status::Status;
-use crate::client::rollout::{missing_tools, unhealthy, watch};
+use crate::client::rollout::{unhealthy, watch};
 use crate::console;
 use host::api::objects::Pod;
 use host::api::read::Reader;
 use host::download::FILE_SCHEME;
 use host::error::StepError;
 use model::role::types::RoleName;
-use model::upgrade::{NodeStatus, Plan, State};
+use model::upgrade::{NodeStatus, Plan};
 
 /// Resumes a paused or stopped rollout, and returns its ID. A dry run returns `None`.
 pub fn resume(
@@ -61,14 +59,13 @@ pub fn resume(
             )
         })?;
     }
-    if plan.version > 1 && !plan.is_rollback {
+    if !plan.is_rollback {
         plan.unhealthy = unhealthy::find(&session.kube.list::<Pod>(None).map_err(refused)?);
         unhealthy::describe(&plan.unhealthy).for_each(console::warn);
     }
     if dry_run {
         return session.report_dry_run(&format!("resume the {}", plan.title())).map(|_| None);
     }
-    cri_socket::annotate_nodes(&session.kube).map_err(refused)?;
     session.run_again(&upgrade_state, plan.clone())?;
     if let Ok(fleet) = &delivery.fleet {
         wake_members(fleet, &members, &plan);
@@ -82,24 +79,4 @@ pub fn wake_members(fleet: &Fleet, members: &[NodeStatus], plan: &Plan) {
         members.iter().any(|it| it.name == node.name.as_str() && !it.is_skipped(plan))
             && (node.role != RoleName::Worker || plan.includes(node.name.as_str()))
     });
-}
-
-/// `has_snapshot` is set if the operator has a snapshot that may replace those of the nodes; see [`missing_tools`].
-pub fn watch_to_the_end(session: &Session, id: &str, has_snapshot: bool) -> Result<Status, StepError> {
-    let mut status = session.watch(Some(id))?;
-    while has_snapshot && status.state == State::Stopped {
-        let stopped = session.prepare_resume(&Overrides::default())?;
-        let (spec, members) =
-            (&stopped.upgrade_spec, watch::members(&session.kube, &stopped).map_err(refused)?);
-        let blocked = missing_tools::find(spec, &members).filter(|it| it.role == RoleName::ControlPlane);
-        let Some(member) = blocked.filter(|_| id == spec.plan.id) else { break };
-        session.console.print(format!(
-            "{}: cannot take its own snapshot; relying on the one in --snapshot",
-            member.name
-        ));
-        missing_tools::skip_snapshot(&session.kube, spec, member).map_err(refused)?;
-        session.run_again(&stopped, spec.plan.clone())?;
-        status = session.watch(Some(id))?;
-    }
-    Ok(status)
 }

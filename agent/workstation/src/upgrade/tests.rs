@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use super::agents::Agents;
 use super::describe::describe;
-use super::pausing_agent;
 use super::plan::{ClusterState, all_upgraded, nodes_needing_download, upgrade_spec};
 use super::prechecks::refusals;
 use super::source::Image;
@@ -139,34 +139,45 @@ fn upgrade_is_unneeded_only_if_every_included_node_runs_the_image() {
 }
 
 #[test]
-fn kubernetes_upgrade_is_refused_if_the_agent_would_pause_the_only_api_server_behind_the_endpoint() {
+fn upgrade_is_refused_if_the_agents_cannot_finish_it() {
+    let names = ["master1", "master2", "master3"];
     let node = |name: &str| {
         let labels = json!({ "node-role.kubernetes.io/control-plane": "" });
         let node = json!({ "metadata": { "name": name, "uid": "1", "labels": labels },
             "status": { "nodeInfo": { "kubeletVersion": "v1.36.3" } } });
         serde_json::from_value(node).expect("a Node")
     };
-    let nodes = ["master1", "master2", "master3"].map(node);
+    let nodes = names.map(node);
     let text = include_str!("../../../tests/data/cluster/invalid/warn-endpoint-is-one-of-three-nodes.toml");
-    let released = json!({ "kindling": "0.5.0" });
-    for (host, count, kubernetes, versions, is_refused) in [
-        ("10.0.0.101", 3, "v1.37.2", &released, true),
-        ("master2", 3, "v1.36.4", &released, true),
-        ("10.0.0.101", 3, "v1.36.3", &released, false),
-        ("10.0.0.101", 1, "v1.37.2", &released, false),
-        ("10.0.0.100", 3, "v1.37.2", &released, false),
-        ("10.0.0.101", 3, "v1.37.2", &json!({ "kindling": "0.4.0" }), false),
-        ("10.0.0.101", 3, "v1.37.2", &json!({ "kindling": "0.5.0", "upgrade_agent": 1 }), false),
+    let (old, released) = (&json!({ "kindling": "0.4.0" }), &json!({ "kindling": "0.5.0" }));
+    let (current, unknown) = (&json!({ "kindling": "0.10.0", "upgrade_agent": 1 }), &json!(null));
+    for (host, agents, kubernetes, expected) in [
+        ("10.0.0.101", &[released; 3][..], "v1.37.2", "the endpoint reaches only master1"),
+        ("master2", &[released; 3], "v1.36.4", "the endpoint reaches only master2"),
+        ("10.0.0.101", &[released; 3], "v1.36.3", ""),
+        ("10.0.0.101", &[released], "v1.37.2", ""),
+        ("10.0.0.100", &[released; 3], "v1.37.2", ""),
+        ("10.0.0.101", &[current; 3], "v1.37.2", ""),
+        ("10.0.0.100", &[current, released, current], "v1.37.2", "master2 runs release 0.5.0"),
+        ("10.0.0.100", &[current, released, current], "v1.36.3", ""),
+        ("10.0.0.100", &[released, old, current], "v1.36.3", "these nodes run a release before 0.5.0"),
+        ("10.0.0.100", &[current, unknown, current], "v1.37.2", ""),
     ] {
         let text = text.replace("host = \"10.0.0.101\"", &format!("host = \"{host}\""));
         let (cluster, _) =
             Cluster::parse(model::text::input::Source::new("cluster.toml", text)).expect("a cluster");
-        let (nodes, overrides) = (&nodes[..count], &Default::default());
-        let before =
-            ClusterState { nodes, kubeadm: None, kubelet: None, last: None, cluster: None, overrides };
-        let refusal =
-            pausing_agent::evaluate(&before, &image(kubernetes), &cluster, |_| Some(versions.clone()));
-        assert_eq!(refusal.is_some(), is_refused, "{host} {count} {kubernetes} {versions}");
+        let (nodes, overrides) = (&nodes[..agents.len()], &Default::default());
+        let kubeadm = serde_json::from_value(json!({ "kubernetesVersion": "v1.36.3" })).ok();
+        let before = ClusterState { nodes, kubeadm, kubelet: None, last: None, cluster: None, overrides };
+        let read = names
+            .iter()
+            .zip(agents)
+            .map(|(name, it)| (name.to_string(), serde_json::from_value((*it).clone()).ok()));
+        let read = Agents(read.collect());
+        let cause =
+            read.refusal(&before, &image(kubernetes), Some(&cluster)).map(|it| it.cause).unwrap_or_default();
+        assert_eq!(cause.split([',', ':']).next(), Some(expected), "{host} {agents:?} {kubernetes}");
+        assert_eq!(read.warning().is_some(), agents.contains(&unknown));
     }
 }
 

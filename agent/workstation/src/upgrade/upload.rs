@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde::de::IgnoredAny;
 
-use crate::client::node_api::{Cause, Fleet, NodeError};
+use crate::client::node_api::{Fleet, NodeError};
 use crate::project::cluster_file::Node;
 use host::download::FILE_SCHEME;
 use host::error::StepError;
@@ -53,10 +53,8 @@ impl Upload<'_> {
     /// Returns the names of the files that `node` needs. The list is empty if the node has already staged the image.
     fn select(&self, node: &Node) -> Result<Vec<String>, StepError> {
         let Offer { files, archives, .. } = self.offer;
-        let selected = match self.fleet.call_with_retries(node, &Call::SelectFiles(self.offer.clone())) {
-            Err(error) if error.reason == Cause::Unsupported => files.clone(),
-            selected => selected.map_err(explain)?,
-        };
+        let selected: Vec<String> =
+            self.fleet.call_with_retries(node, &Call::SelectFiles(self.offer.clone())).map_err(explain)?;
         // The node must not be able to request any other file of this workstation.
         let archives = archives.iter().flat_map(|list| &list.archives).map(Archive::file_name);
         let mut names =
@@ -117,11 +115,5 @@ fn nodes<'f>(fleet: &'f Fleet, names: &[String]) -> Result<Vec<&'f Node>, StepEr
 }
 
 fn explain(error: NodeError) -> StepError {
-    match error.reason {
-        Cause::Unsupported => StepError::permanent(
-            format!("cannot upload the image to {}: the node's agent is too old to receive it", error.node),
-            "publish the `update` directory on a web server that the nodes can reach, and pass its URL. If the nodes can connect to this workstation, pass its address with --listen",
-        ),
-        _ => StepError::transient(format!("cannot upload the image to {error}"), error.remedy),
-    }
+    StepError::transient(format!("cannot upload the image to {error}"), error.remedy)
 }

@@ -10,7 +10,7 @@ pub enum Reason {
     RemovedApiInUse,
     UnhealthyDaemonSet,
     DnsUnavailable,
-    UnsignedAssignments,
+    AgentNotChecked,
     CustomCorefile,
     AddonEditLost,
     ManifestEditLost,

@@ -2,7 +2,7 @@
 
 use super::compatibility::removed_apis;
 use super::edits;
-use super::plan::{ClusterState, from, released_control_planes};
+use super::plan::{ClusterState, from};
 use super::warning::{Reason, Warning};
 use crate::client::disruption::Forecast;
 use crate::client::rollout::unhealthy;
@@ -11,7 +11,6 @@ use host::api::objects::Pod;
 use host::api::paths;
 use host::kube::{Kube, KubeError};
 use model::role::types::KubernetesVersion;
-use model::text::output::short_list;
 
 /// Checks the cluster and returns the warnings about an upgrade to Kubernetes version `to`.
 pub fn warnings(
@@ -42,15 +41,8 @@ pub fn warnings(
             ),
         );
     }
-    let released = released_control_planes(before);
-    if !released.is_empty() {
-        found.push(Reason::UnsignedAssignments.because(format!(
-            "the agent on {} cannot sign task assignments or check rebooted nodes: during this upgrade, nodes accept unsigned assignments, and are checked only while a newer agent coordinates",
-            short_list(&released)
-        )));
-    }
     if from.is_some() {
-        found.extend(edits::lost_to_kubeadm(kube, before, pods, !released.is_empty())?);
+        found.extend(edits::lost_to_kubeadm(kube, before, pods)?);
     }
     found.extend(edits::lost_to_flannel_update(kube)?);
     Ok(found)

@@ -22,7 +22,6 @@ use super::state::POLL_INTERVAL;
 use crate::system::api::log_wait;
 use crate::system::cluster_dns::rebalance;
 use crate::system::config::{current_role, spec_of};
-use crate::system::image::running;
 use crate::system::ledger::rollouts;
 use addon_rollout::Outcome;
 use cluster_view::{ClusterView, retryable};
@@ -157,14 +156,8 @@ impl Coordinator<'_> {
     }
 
     fn verify_plan(&self, upgrade_state: &UpgradeState) -> Result<(), Invalid> {
-        let plan = &upgrade_state.upgrade_spec.plan;
-        // Release 0.2.0 writes unsigned plans. An upgrade that it started must be able to finish after this node has
-        // reached the new image. The coordinator signs no assignment for such a plan, so only old agents follow it.
-        let is_released = plan.version == 1
-            && !plan.is_rollback
-            && running(self.host).is_some_and(|image| image.version == plan.image);
         // An abort assigns no new work.
-        if is_released || upgrade_state.upgrade_spec.desired_state == DesiredState::Abort {
+        if upgrade_state.upgrade_spec.desired_state == DesiredState::Abort {
             return Ok(());
         }
         upgrade_state.stored_plan.verify(Verifier { ca: &self.spec.ca, now: Some(self.host.wall_clock()) })
@@ -274,8 +267,8 @@ impl Coordinator<'_> {
         let verifier = Verifier { ca: &self.spec.ca, now: None };
         for at in 0..view.members.len() {
             let member = &view.members[at];
-            let Some(assignment) = member.assignment(plan).filter(|_| plan.version > 1) else { continue };
-            if let Err(invalid) = assignment.verify(&member.name, plan, verifier) {
+            let Some(assignment) = member.assignment(plan) else { continue };
+            if let Err(invalid) = assignment.verify(&member.name, verifier) {
                 log::warn!("{}: removing a task assignment that {invalid}", member.name);
                 view.patch(&member.name, None, None)?;
                 view.members[at].assignment = None;

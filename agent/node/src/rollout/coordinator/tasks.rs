@@ -126,9 +126,7 @@ impl Coordinator<'_> {
             task == Task::Drain || (task == Task::Apply && plan.class_of(name) > Class::Reload);
         // Probe once before kubeadm too, so that a network fault that kubeadm causes does not count as an old fault.
         let is_needed = is_disruptive || (task == Task::Kubeadm && !state.has_network);
-        // A node can be reverted only under a signed plan.
-        let Some(node) = view.node(name).filter(|_| is_needed && !plan.is_rollback && plan.version > 1)
-        else {
+        let Some(node) = view.node(name).filter(|_| is_needed && !plan.is_rollback) else {
             return Ok(Ok(None));
         };
         let key = (name.to_owned(), None);
@@ -189,12 +187,9 @@ impl Coordinator<'_> {
         let UpgradeSpec { plan, attempt, .. } = &view.upgrade_state.upgrade_spec;
         self.shift_traffic_from(view, name, task)?;
         let unsigned = Assignment::new(&plan.id, *attempt, task, self.host.wall_clock());
-        let mut assignment = Assignment { cordoned_before, baseline, ..unsigned };
-        if plan.version > 1 {
-            let signer = administrator_pair(self.host, self.spec, self.role)?.into();
-            assignment =
-                assignment.signed(name, &signer).expect("a newly generated key should be able to sign");
-        }
+        let signer = administrator_pair(self.host, self.spec, self.role)?.into();
+        let assignment = Assignment { cordoned_before, baseline, ..unsigned }.signed(name, &signer);
+        let assignment = assignment.expect("a newly generated key should be able to sign");
         view.patch(name, cordon, Some(&assignment))
     }
 

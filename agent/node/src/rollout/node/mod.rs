@@ -232,7 +232,7 @@ impl NodeUpgrader<'_> {
             StepError::permanent(format!("the upgrade plan {invalid}"), UNVERIFIED_PLAN_REMEDY)
         })?;
         let Some(assignment) = member.assignment(plan) else { return Ok(None) };
-        match assignment.verify(self.spec.name.as_str(), plan, verifier) {
+        match assignment.verify(self.spec.name.as_str(), verifier) {
             Ok(()) => Ok(Some(assignment)),
             // A drain may take a day, and needs nothing from this node.
             Err(Invalid::Outdated) if assignment.task == Task::Drain => Ok(None),

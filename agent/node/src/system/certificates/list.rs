@@ -62,12 +62,6 @@ impl Renewer {
     }
 }
 
-impl Serialize for Renewer {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.how())
-    }
-}
-
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Entry {
     pub path: String,
@@ -76,6 +70,7 @@ pub struct Entry {
     pub starts: Option<OffsetDateTime>,
     #[serde(serialize_with = "text")]
     pub ends: Option<OffsetDateTime>,
+    #[serde(skip)]
     pub renewed_by: Renewer,
 }
 

@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::client::connector;
-use crate::client::node_api::{Cause, Fleet, NodeError, old_agents};
+use crate::client::node_api::{Cause, Fleet, NodeError};
 use crate::project::cluster_file::placement::OwnSize;
 use crate::project::cluster_file::{Cluster, Node};
 use crate::project::seeds::node_config;
@@ -168,10 +168,7 @@ impl<'a> Comparer<'a> {
 
     pub fn compare_node(&self, node: &Node, scope: Scope) -> Result<Comparison, NodeError> {
         let request = CompareRequest { config: self.config(node), scope };
-        let mut comparison = self
-            .fleet
-            .call(node, &Call::Compare(Box::new(request)))
-            .map_err(|error| old_agents::explain(node, self.live(node), error))?;
+        let mut comparison = self.fleet.call(node, &Call::Compare(Box::new(request)))?;
         etcd_quota::check(self.fleet, node, &mut comparison);
         Ok(comparison)
     }

@@ -9,8 +9,8 @@ use std::path::Path;
 
 use time::OffsetDateTime;
 
+use crate::client::node_api::Fleet;
 use crate::client::node_api::results::{PerNode, successes};
-use crate::client::node_api::{Cause, Fleet};
 use crate::project::cluster_file::Node;
 use host::Host;
 use host::linux::Linux;
@@ -31,11 +31,6 @@ pub fn control_planes(fleet: &Fleet) -> Vec<&Node> {
 
 pub fn summaries(fleet: &Fleet) -> Vec<PerNode<'_, Summary>> {
     fleet.each(&control_planes(fleet), |node| fleet.get(node, View::Ledger))
-}
-
-/// Whether a node has responded that its agent predates the ledger.
-pub fn has_old_agent<T>(results: &[PerNode<'_, T>]) -> bool {
-    results.iter().any(|(_, result)| result.as_ref().is_err_and(|it| it.reason == Cause::Unsupported))
 }
 
 /// Combines the summaries of the nodes that have responded. The write key is that of a node with the newest generation.

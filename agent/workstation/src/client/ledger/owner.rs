@@ -1,6 +1,6 @@
 //! Exchanges the whole ledger with the control plane nodes, which only the holder of the secrets file can do.
 
-use super::{control_planes, has_old_agent};
+use super::control_planes;
 use crate::client::node_api::Cause;
 use crate::client::node_api::results::successes;
 use crate::client::node_api::{Fleet, NodeError};
@@ -30,7 +30,6 @@ pub struct Owner {
 pub struct NoLedger {
     cause: String,
     remedy: String,
-    pub has_old_agent: bool,
 }
 
 impl Diagnostic for NoLedger {
@@ -84,17 +83,10 @@ impl Owner {
             all
         });
         merged.ok_or_else(|| {
-            let has_old_agent = has_old_agent(&results);
             let error =
                 results.iter().filter_map(|(_, it)| it.as_ref().err()).min_by_key(|it| it.is_unanswered());
-            let (cause, remedy) = match error.filter(|_| !has_old_agent) {
-                Some(error) => (error.to_string(), error.remedy.clone()),
-                None => (
-                    "the nodes' agent is too old to have one".into(),
-                    "run `kindling upgrade SOURCE` with a current image first".into(),
-                ),
-            };
-            NoLedger { cause, remedy, has_old_agent }
+            let error = error.expect("a cluster has a control plane node");
+            NoLedger { cause: error.to_string(), remedy: error.remedy.clone() }
         })
     }
 }

@@ -4,7 +4,6 @@ mod error;
 pub mod etcd;
 mod fleet;
 mod locator;
-pub mod old_agents;
 mod probe;
 pub mod reports;
 pub mod results;

@@ -5,7 +5,6 @@
 pub mod estimate;
 pub mod launch;
 pub mod live;
-pub mod missing_tools;
 mod node_policy;
 pub mod overrides;
 mod progress;

@@ -24,7 +24,6 @@ pub enum Reason {
     NodeMissingFromFile,
     PodSecurityViolation,
     OutdatedFiles,
-    StagingNotSupported,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, thiserror::Error)]

@@ -14,12 +14,11 @@ use host::api::kubeconfig::Kubeconfig;
 use host::api::objects::Patch;
 use host::api::read::Reader;
 use host::api::setup_record::{self, ADOPTED, ROTATION};
-use host::api::upgrade::{StoredPlan, UpgradeState, pause, read, read_last_upgrade, set_desired_state};
+use host::api::upgrade::{UpgradeState, pause, read, read_last_upgrade, set_desired_state};
 use host::error::StepError;
 use host::kube::{Kube, KubeError};
 use model::error::Exit;
 use model::ledger::history::Origin;
-use model::order::Invalid;
 use model::text::output::DRY_RUN;
 use model::upgrade::{Command, DesiredState, Phase, Plan, State, Transition, UpgradeSpec};
 use time::OffsetDateTime;
@@ -151,29 +150,19 @@ impl Session {
 
     /// `command` signs a plan that is derived from the stored plan, so that plan must be genuine.
     fn verify(&self, upgrade_state: &UpgradeState, command: Command) -> Result<(), StepError> {
-        match upgrade_state.stored_plan.verify(self.key.verifier()) {
-            Ok(()) => Ok(()),
-            Err(Invalid::Unsigned) if upgrade_state.upgrade_spec.plan.version == 1 => Ok(()),
-            Err(invalid) => Err(StepError::permanent(
+        upgrade_state.stored_plan.verify(self.key.verifier()).map_err(|invalid| StepError::permanent(
                 format!("cannot {}: the stored upgrade plan {invalid}", verb(command)),
                 "find out who changed the ConfigMap kube-system/kindling-upgrade. Then run `kindling rollout abort`, and start a new upgrade with `kindling upgrade SOURCE`",
-            )),
-        }
+            ))
     }
 
     /// Starts the next attempt of a paused or stopped upgrade.
     pub fn run_again(&self, upgrade_state: &UpgradeState, plan: Plan) -> Result<(), StepError> {
         let (attempt, since) = (upgrade_state.upgrade_spec.attempt + 1, seconds(OffsetDateTime::now_utc()));
-        let mut patch = self.sign_again(&plan)?.patch();
+        let mut patch = self.key.sign_plan(&plan)?.patch();
         let resumed = UpgradeSpec { plan, desired_state: DesiredState::Run, attempt, since };
         patch.data.extend(set_desired_state(&resumed).data);
         self.patch(upgrade_state, &patch)
-    }
-
-    /// Signs a plan that was read from the cluster. A plan of release 0.2.0 stays unsigned, because nothing shows that
-    /// an administrator wrote it.
-    fn sign_again(&self, plan: &Plan) -> Result<StoredPlan, StepError> {
-        if plan.version == 1 { Ok(StoredPlan::unsigned(plan)) } else { self.key.sign_plan(plan) }
     }
 
     /// Fails if another rollout has started since `base` was read.

@@ -7,7 +7,7 @@ use serde::Serialize;
 use host::api::upgrade::UpgradeState;
 use model::error::Exit;
 use model::text::output::plain;
-use model::upgrade::{DesiredState, NodeState, NodeStatus, Phase, State, Task, UpgradeSpec, Work};
+use model::upgrade::{NodeState, NodeStatus, Phase, State, Task, UpgradeSpec, Work};
 
 /// Why a node failed, or why the upgrade stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
@@ -38,9 +38,6 @@ pub struct Status {
     pub work: Work,
     #[serde(skip)]
     title: String,
-    /// Replaces the usual advice for a stopped upgrade.
-    #[serde(skip)]
-    way_forward: Option<String>,
     /// Empty unless `work` has an image.
     image: String,
     pub state: State,
@@ -56,10 +53,6 @@ pub struct Status {
     /// The workers that the operator has passed to `--skip`, or that a rollback has left behind.
     #[serde(skip)]
     pub left_out: Vec<String>,
-    // Earlier releases printed these keys instead of `state` and `message`. They are kept for compatibility.
-    phase: Phase,
-    wish: DesiredState,
-    said: String,
 }
 
 impl Status {
@@ -114,7 +107,6 @@ impl Status {
             left_out: names(&is_left_out),
             work: upgrade_spec.plan.work,
             title: upgrade_spec.plan.title(),
-            way_forward: super::missing_tools::find(upgrade_spec, members).map(super::missing_tools::explain),
             image: upgrade_spec.plan.image.clone(),
             state,
             reason: (state == State::Stopped)
@@ -122,22 +114,12 @@ impl Status {
             message: message.to_owned(),
             nodes: members.iter().map(|member| (member.name.clone(), member.state(upgrade_spec))).collect(),
             node_states: members.iter().map(|member| (member.name.clone(), detail(member))).collect(),
-            phase,
-            wish: upgrade_spec.desired_state,
-            said: message.to_owned(),
         }
     }
 
     /// Turns the last status that a command has read into that of the finished rollout.
     pub fn finished(self) -> Self {
-        Self {
-            state: State::Done,
-            phase: Phase::Done,
-            reason: None,
-            message: String::new(),
-            said: String::new(),
-            ..self
-        }
+        Self { state: State::Done, reason: None, message: String::new(), ..self }
     }
 
     pub fn summary(&self) -> String {
@@ -149,11 +131,12 @@ impl Status {
             State::Paused => "paused".into(),
             State::Aborting => "aborting".into(),
             State::Aborted => format!("aborted{remark}"),
-            State::Stopped => match &self.way_forward {
-                Some(text) => format!("stopped: {}", plain(text)),
-                None if explains_how_to_resume(&self.message) => format!("stopped: {}", plain(&self.message)),
-                None => format!("stopped: {}; run `kindling rollout resume` to retry", plain(&self.message)),
-            },
+            State::Stopped if explains_how_to_resume(&self.message) => {
+                format!("stopped: {}", plain(&self.message))
+            }
+            State::Stopped => {
+                format!("stopped: {}; run `kindling rollout resume` to retry", plain(&self.message))
+            }
             State::Done => format!("done{remark}"),
         }
     }
@@ -161,17 +144,17 @@ impl Status {
     pub fn text(&self) -> String {
         let nodes = self.nodes.iter().map(|(name, state)| format!("\n  {name}: {}", plain(state)));
         // The summary of a stopped upgrade already contains the message.
-        let is_waiting = self.phase == Phase::Running && !self.message.is_empty();
+        let is_waiting = self.exit() == Exit::Running && !self.message.is_empty();
         let detail =
             if is_waiting { format!("\ncoordinator: {}", plain(&self.message)) } else { String::new() };
         format!("{}: {}{}{detail}", self.title, self.summary(), nodes.collect::<String>())
     }
 
     pub fn exit(&self) -> Exit {
-        match self.phase {
-            Phase::Running => Exit::Running,
-            Phase::Stopped => Exit::Failed,
-            Phase::Done => Exit::Done,
+        match self.state {
+            State::Running | State::Paused | State::Aborting => Exit::Running,
+            State::Stopped => Exit::Failed,
+            State::Aborted | State::Done => Exit::Done,
         }
     }
 }

@@ -14,7 +14,7 @@ use model::text::input::Report;
 
 /// What every command gets.
 pub struct Context {
-    /// The value of `--age-identity`, wherever it is on the command line.
+    /// The value of `--age-identity`.
     pub age_identity: Option<PathBuf>,
     /// The whole command line, for the man pages.
     pub command_line: fn() -> clap::Command,
@@ -72,12 +72,20 @@ impl ClusterFile {
     }
 }
 
-/// Shows `--age-identity` in the help of the commands that read secrets. clap passes its value up to [`Context`].
+/// The flag of the commands that read secrets. They receive its value in the [`Context`].
 #[derive(Debug, Clone, clap::Args)]
 pub struct AgeIdentity {
     /// The age identity that decrypts secrets.toml.age [default: the file in $KINDLING_AGE_IDENTITY]
     #[arg(long, value_name = "FILE")]
     age_identity: Option<PathBuf>,
+}
+
+impl AgeIdentity {
+    /// Returns the value that the command line passes to any of its subcommands.
+    pub fn of(matches: &clap::ArgMatches) -> Option<PathBuf> {
+        let mut levels = std::iter::successors(Some(matches), |it| Some(it.subcommand()?.1));
+        levels.find_map(|it| it.try_get_one::<PathBuf>("age_identity").ok()?.cloned())
+    }
 }
 
 #[derive(Debug, Clone, clap::Args)]

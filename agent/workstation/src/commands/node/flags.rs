@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::client::node_api::Fleet;
 use crate::commands::flags::ClusterAccess;
-use crate::commands::rolling::{Confirmed, Goal};
+use crate::commands::rolling::Confirmed;
 use crate::lifecycle::pods::PodGuard;
 use crate::lifecycle::{self, Drain, Power};
 use host::api::disruption::Absence;
@@ -44,18 +44,6 @@ impl DrainFlags {
 impl PowerFlags {
     pub fn get(&self) -> Power {
         Power { drain: self.drain.get(), force: self.force, timeout: self.timeout }
-    }
-
-    pub fn reboot(&self, access: &ClusterAccess, fleet: &Fleet, json: bool) -> CliResult {
-        let (connect, selected) =
-            (|| access.connect(), self.confirmed.change.selector.select(&fleet.cluster)?);
-        let guard = PodGuard::new(&selected, Absence::Brief, !self.drain.no_drain, &connect);
-        self.confirmed.run_to(
-            Goal::stepwise(access.observer(fleet), self.timeout),
-            fleet,
-            json,
-            &|runner, node| guard.check(runner, node).and_then(|()| self.get().reboot(runner, node)),
-        )
     }
 
     pub fn shut_down(&self, access: &ClusterAccess, fleet: &Fleet, json: bool) -> CliResult {

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use crate::commands::flags::{ClusterAccess, Context, FleetAccess, Selector};
 use crate::commands::rolling::{Change, Confirmed, Goal};
-use crate::commands::snapshot::StoredFlags;
+
 use crate::health::done;
 use crate::lifecycle::{self, REPAIR_TIMEOUT};
 use flags::PowerFlags;
@@ -97,9 +97,6 @@ enum Command {
     },
     /// Show the links, addresses, routes and listening ports
     Network(Selector),
-    /// The released spelling of `kindling snapshot list`
-    #[command(hide = true)]
-    Snapshots(Selector),
     /// Print the Prometheus metrics
     Metrics(Selector),
     /// List the operations that are running, such as a restore or a drain
@@ -117,9 +114,6 @@ enum Command {
         #[arg(long)]
         force: bool,
     },
-    /// The released spelling of `kindling reboot --direct`
-    #[command(hide = true)]
-    Reboot(PowerFlags),
     /// Drain nodes and power them off; with --all, shut down the whole cluster in order, without evictions
     Shutdown(PowerFlags),
     /// Take nodes out of the cluster, and erase their keys and configuration
@@ -154,21 +148,11 @@ enum Command {
     },
     /// Renew the certificates that expire soon or are not valid, and restart the components that use them
     RenewCerts(renew::RenewCerts),
-    /// The released spelling of `kindling snapshot now`
-    #[command(hide = true)]
-    TakeSnapshot(Change),
-    /// The released spelling of `kindling snapshot fetch --from`
-    #[command(hide = true)]
-    FetchSnapshot(StoredFlags),
     /// Apply the cluster's kubelet-config ConfigMap and the node's own kubelet settings
     UpdateKubelet(Change),
 }
 
 impl Options {
-    pub fn reads_secrets(&self) -> bool {
-        matches!(self.command, Command::RenewCerts(_) | Command::Remove { .. } | Command::Replace(_))
-    }
-
     pub fn run(self, cx: &Context) -> CliResult {
         let (fleet, json) = (&self.access.connect()?, self.json);
         let view = inspect::Inspector { fleet, json };
@@ -198,7 +182,7 @@ impl Options {
                 })
             }
             Command::Network(selector) => view.network(&selector),
-            Command::Snapshots(selector) => view.table(&selector, &inspect::SNAPSHOTS),
+
             Command::Metrics(selector) => view.metrics(&selector),
             Command::Operations(selector) => view.table(&selector, &inspect::OPERATIONS),
             Command::Cancel(cancel) => cancel.run(fleet, json),
@@ -207,7 +191,7 @@ impl Options {
                     lifecycle::restart(runner, node, &service, force)
                 })
             }
-            Command::Reboot(flags) => flags.reboot(&access, fleet, json),
+
             Command::Shutdown(flags) => shutdown::run(&flags, &access, fleet, json),
             Command::Reset { flags, force } => flags.reset(access.file, fleet, json, force),
             Command::Replace(flags) => flags.run(cx, access.file, fleet, json),
@@ -219,10 +203,6 @@ impl Options {
                 change.run(fleet, json, &|runner, node| lifecycle::unfence(runner, node, force))
             }
             Command::RenewCerts(renew) => renew.run(cx, &access, fleet, json),
-            Command::TakeSnapshot(change) => {
-                change.run(fleet, json, &|runner, node| runner.run(node, Operation::TakeSnapshot))
-            }
-            Command::FetchSnapshot(fetch) => fetch.run(fleet, json),
             Command::UpdateKubelet(change) => {
                 change.run_to(stepwise(done::TIMEOUT), fleet, json, &lifecycle::update_kubelet)
             }

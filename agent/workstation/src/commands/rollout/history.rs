@@ -2,10 +2,10 @@
 
 use serde_json::json;
 
-use crate::client::ledger::{combine, has_old_agent, summaries, time_of};
+use crate::client::ledger::{combine, summaries, time_of};
 use crate::client::node_api::Fleet;
 use crate::client::node_api::results::row;
-use model::error::{CliError, CliResult, Exit};
+use model::error::{CliResult, Exit};
 use model::text::hidden::shown;
 use model::text::output::short_list;
 use model::text::table;
@@ -13,14 +13,11 @@ use model::text::table;
 pub fn print(fleet: &Fleet, json: bool) -> CliResult {
     let results = summaries(fleet);
     let Some(ledger) = combine(&results) else {
-        let error = results.iter().find_map(|(_, it)| it.clone().err()).filter(|_| !has_old_agent(&results));
-        return Err(error.map(CliError::from).unwrap_or_else(|| {
-            CliError::new(
-                Exit::Config,
-                "the nodes' agent is too old to keep a history",
-                "run `kindling upgrade SOURCE` with a current image first",
-            )
-        }));
+        return Err(results
+            .into_iter()
+            .find_map(|(_, it)| it.err())
+            .expect("a cluster has a control plane node")
+            .into());
     };
     if json {
         println!(

@@ -4,10 +4,8 @@ mod history;
 pub(super) mod rollback;
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 
 use crate::client::node_api::Fleet;
-use crate::client::rollout::missing_tools;
 use crate::client::rollout::overrides::Overrides;
 use crate::client::rollout::session::Session;
 use crate::commands::ending::RolloutEnding;
@@ -17,8 +15,7 @@ use crate::commands::upgraded_version;
 use crate::console::Console;
 use crate::project::cluster_file::Cluster;
 use crate::upgrade::delivery::Delivery;
-use crate::upgrade::resume::{resume, watch_to_the_end};
-use host::error::StepError;
+use crate::upgrade::resume::resume;
 use model::error::{CliResult, Exit};
 
 #[derive(Debug, clap::Args)]
@@ -65,15 +62,6 @@ impl Common {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    #[command(flatten)]
-    Control(Control),
-    /// List the past rollouts with their authors; this works without the Kubernetes API
-    History,
-}
-
-/// `kindling upgrade` has these subcommands too, as hidden aliases.
-#[derive(Debug, clap::Subcommand)]
-pub(super) enum Control {
     /// Show the status of each node
     Status,
     /// Print each node's status changes until the rollout finishes or stops
@@ -93,6 +81,8 @@ pub(super) enum Control {
     },
     /// Cancel the rollout; nodes that have finished keep their change
     Abort(DryRun),
+    /// List the past rollouts with their authors; this works without the Kubernetes API
+    History,
 }
 
 #[derive(Debug, clap::Args)]
@@ -107,9 +97,6 @@ pub(super) struct SourceFlags {
     /// The address and port on which to serve a local `update` directory to the nodes [default: a random port]
     #[arg(long, value_name = "ADDRESS:PORT", requires = "source")]
     listen: Option<SocketAddr>,
-    /// A recent file from `kindling snapshot fetch`, to rely on if a control plane node's image cannot take snapshots
-    #[arg(long, value_name = "FILE", requires = "source")]
-    snapshot: Option<PathBuf>,
 }
 
 impl SourceFlags {
@@ -121,53 +108,43 @@ impl SourceFlags {
             listen: self.listen,
         }
     }
-
-    pub fn has_snapshot(&self) -> Result<bool, StepError> {
-        self.snapshot.as_deref().map(missing_tools::check_snapshot).transpose().map(|it| it.is_some())
-    }
 }
 
 impl Options {
     pub fn run(&self) -> CliResult {
-        let Common { json, access, credential } = &self.common;
+        let common = &self.common;
         match &self.command {
-            Command::Control(control) => control.run(&self.common),
-            Command::History => history::print(&credential.connect(&access.file)?, *json),
+            Command::Status => common.in_session(false, |session, _| Ok(session.status()?)),
+            Command::Watch => {
+                common.in_session(false, |session, cluster| watch(session, cluster, &common.fleet(), None))
+            }
+            Command::Pause(mode) => common.in_session(false, |session, _| Ok(session.pause(mode.dry_run)?)),
+            Command::Abort(mode) => common.in_session(false, |session, _| Ok(session.abort(mode.dry_run)?)),
+            Command::Resume { source, source_flags, overrides, mode } => {
+                common.in_session(!mode.dry_run, |session, cluster| {
+                    let overrides = &overrides.get();
+                    let delivery = source_flags.delivery(common, overrides);
+                    match resume(session, source.as_deref(), &delivery, overrides, mode.dry_run)? {
+                        None => Ok(Exit::Done),
+                        // This command may be serving the image to the nodes, so it cannot exit earlier.
+                        Some(id) if source.is_some() => watch(session, cluster, &delivery.fleet, Some(&id)),
+                        Some(_) => Ok(session.accepted()?),
+                    }
+                })
+            }
+            Command::History => history::print(&common.credential.connect(&common.access.file)?, common.json),
         }
     }
 }
 
-impl Control {
-    pub fn run(&self, common: &Common) -> CliResult {
-        let may_edit = matches!(self, Self::Resume { mode: DryRun { dry_run: false }, .. });
-        common.in_session(may_edit, |session, cluster| match self {
-            Self::Status => Ok(session.status()?),
-            Self::Watch => {
-                let fleet = common.fleet();
-                let state = session.upgrade_state()?;
-                let ending = RolloutEnding::join(session, &state, cluster, fleet.as_ref().ok())?;
-                Ok(ending.finish(&session.watch(Some(&state.upgrade_spec.plan.id))?))
-            }
-            Self::Pause(mode) => Ok(session.pause(mode.dry_run)?),
-            Self::Abort(mode) => Ok(session.abort(mode.dry_run)?),
-            Self::Resume { source, source_flags, overrides, mode } => {
-                let (overrides, has_snapshot) = (&overrides.get(), source_flags.has_snapshot()?);
-                let delivery = source_flags.delivery(common, overrides);
-                match resume(session, source.as_deref(), &delivery, overrides, mode.dry_run)? {
-                    None => Ok(Exit::Done),
-                    // This command may be serving the image to the nodes, so it cannot exit earlier.
-                    Some(id) if source.is_some() => {
-                        let ending = RolloutEnding::join(
-                            session,
-                            &session.upgrade_state()?,
-                            cluster,
-                            delivery.fleet.as_ref().ok(),
-                        )?;
-                        Ok(ending.finish(&watch_to_the_end(session, &id, has_snapshot)?))
-                    }
-                    Some(_) => Ok(session.accepted()?),
-                }
-            }
-        })
-    }
+/// Follows the rollout `id`, or the current one, to its end.
+fn watch(
+    session: &Session,
+    cluster: Option<&Cluster>,
+    fleet: &Result<Fleet, String>,
+    id: Option<&str>,
+) -> CliResult {
+    let state = session.upgrade_state()?;
+    let ending = RolloutEnding::join(session, &state, cluster, fleet.as_ref().ok())?;
+    Ok(ending.finish(&session.watch(id.or(Some(&state.upgrade_spec.plan.id)))?))
 }

@@ -10,7 +10,6 @@ use time::OffsetDateTime;
 
 use crate::client::disruption::NO_EFFECT;
 use crate::client::ledger::{self, Owner};
-use crate::client::node_api::old_agents;
 use crate::commands::completion;
 use crate::commands::ending::{check_verdict, print_verdict};
 use crate::commands::flags::rollout::{Pace, print_checks};
@@ -281,8 +280,9 @@ impl Options {
         );
         diff.errors.values().for_each(console::error);
         print_checks(&refusals, &warnings);
-        let failure =
-            old_agents::exit_for(diff.errors.values()).or((!refusals.is_empty()).then_some(Exit::Config));
+        let failure = (!diff.errors.is_empty())
+            .then_some(Exit::Failed)
+            .or((!refusals.is_empty()).then_some(Exit::Config));
         let exit = failure.or_else(|| {
             if self.dry_run {
                 console.print(DRY_RUN);

@@ -1,6 +1,6 @@
 //! Implements `kindling snapshot fetch`.
 
-use super::stored::StoredFlags;
+use super::stored::StoredSnapshot;
 use crate::commands::completion;
 use crate::commands::flags::{Context, CredentialFlag, Inputs};
 use crate::console::Console;
@@ -49,7 +49,7 @@ impl Fetch {
     pub fn run(self, cx: &Context) -> CliResult {
         let Self { inputs, node, from, credential, json, dry_run, out } = self;
         if let Some(((node, snapshot), out)) = from.zip(out.clone()) {
-            return StoredFlags { node, snapshot, out, dry_run }
+            return StoredSnapshot { node, snapshot, out, dry_run }
                 .run(&credential.connect(&inputs.cluster_file)?, json);
         }
         let (cluster, secrets) = inputs.load(cx, Expired::All)?;

@@ -10,7 +10,6 @@ use crate::commands::flags::Context;
 use model::error::CliResult;
 
 pub use nodes::Nodes;
-pub(super) use stored::StoredFlags;
 
 /// The subcommands that a node does not have.
 #[derive(clap::Subcommand)]

@@ -2,30 +2,22 @@
 
 use crate::client::node_api::Fleet;
 use crate::client::node_api::results::size;
-use crate::commands::completion;
 use crate::snapshot::stored::Download;
-use clap_complete::ArgValueCompleter;
 use model::error::{CliResult, Exit};
 use model::text::output::DRY_RUN;
 use serde_json::json;
 use std::path::PathBuf;
 
-#[derive(clap::Args)]
-pub struct StoredFlags {
-    /// The node that has the snapshot
-    #[arg(add = ArgValueCompleter::new(completion::nodes))]
-    pub(super) node: String,
-    /// A name from `kindling node snapshots`, or latest
-    pub(super) snapshot: String,
-    /// The directory to create
-    #[arg(long, value_name = "DIRECTORY")]
-    pub(super) out: PathBuf,
-    /// Find the snapshot, but download nothing
-    #[arg(long)]
-    pub(super) dry_run: bool,
+pub struct StoredSnapshot {
+    pub node: String,
+    /// A name from `kindling snapshot list`, or `latest`.
+    pub snapshot: String,
+    /// The directory to create.
+    pub out: PathBuf,
+    pub dry_run: bool,
 }
 
-impl StoredFlags {
+impl StoredSnapshot {
     pub fn run(&self, fleet: &Fleet, json: bool) -> CliResult {
         let node = fleet.cluster.named(&self.node)?;
         let snapshot = fleet.find_snapshot(node, &self.snapshot)?;

@@ -66,7 +66,6 @@ pub fn evaluate(cluster: Option<&Cluster>, observed: &Observation) -> ClusterSta
         version: 1,
         server: api.server.clone(),
         state: Health::Healthy,
-        well: true,
         kubernetes: api.version.clone(),
         nodes: Vec::new(),
         control_planes: Vec::new(),
@@ -82,7 +81,7 @@ pub fn evaluate(cluster: Option<&Cluster>, observed: &Observation) -> ClusterSta
     evaluator.check_all(&mut status);
     let Evaluator { findings, notes, .. } = evaluator;
     let state = if findings.is_empty() { Health::Healthy } else { Health::Unhealthy };
-    ClusterStatus { state, well: findings.is_empty(), findings, notes, ..status }
+    ClusterStatus { state, findings, notes, ..status }
 }
 
 /// Returns the findings of [`evaluate`] that follow from a single node's report.

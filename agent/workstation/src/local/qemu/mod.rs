@@ -13,7 +13,6 @@ use std::time::Duration;
 use aws_lc_rs::digest::{SHA256, digest};
 
 use self::args::Accelerator;
-use crate::client::connector::local::GATEWAY_SOCKET;
 use crate::local::driver::Driver;
 use crate::local::machine::{Machine, additional_networks};
 use crate::local::process::{self, Daemon, Owner};
@@ -142,10 +141,6 @@ impl Driver for Qemu {
     fn network_up(&self) -> Result<(), UpError> {
         let listen = ([127, 0, 0, 1], self.state.port).into();
         self.start_switches()?;
-        // The gateway of an earlier release has no monitor.
-        if !self.state_directory.root().join(GATEWAY_SOCKET).exists() {
-            process::kill_all(&self.state_directory, Owner::Forwarder)?;
-        }
         let log = self.log_of("gateway.log");
         if process::find(&self.state_directory, Owner::Forwarder).is_empty() {
             forward::port_is_free(listen)?;

@@ -35,26 +35,19 @@ const MIGRATED_PLUGINS: [&str; 16] = [
     "transfer",
 ];
 
-/// Returns the warnings for an upgrade that runs kubeadm. `has_released_agent` is whether a control plane node runs the
-/// agent of release 0.2.0, which neither keeps add-on settings nor tolerates a custom Corefile.
+/// Returns the warnings for an upgrade that runs kubeadm.
 pub fn lost_to_kubeadm(
     kube: &Kube,
     before: &ClusterState<'_>,
     pods: &[Pod],
-    has_released_agent: bool,
 ) -> Result<Vec<Warning>, KubeError> {
     let mut found = Vec::new();
     let corefile =
         kube.find_config_map(KUBE_SYSTEM, dns::NAME)?.and_then(|mut map| map.data.remove("Corefile"));
     let plugins = unmigrated_plugins(&corefile.unwrap_or_default());
     if !plugins.is_empty() {
-        let result = if has_released_agent {
-            "the upgrade will stop at the first control plane node unless you remove them until that node is upgraded"
-        } else {
-            "the upgrade keeps them without checking that the new CoreDNS version accepts them"
-        };
         found.push(Reason::CustomCorefile.because(format!(
-            "kubeadm cannot migrate these plugins in CoreDNS's Corefile: {}; {result}",
+            "kubeadm cannot migrate these plugins in CoreDNS's Corefile: {}; the upgrade keeps them without checking that the new CoreDNS version accepts them",
             plugins.join(", ")
         )));
     }
@@ -62,7 +55,7 @@ pub fn lost_to_kubeadm(
     for addon in KubeadmAddon::ALL {
         let Some(object) = kube.find::<Value>(&addon.path())? else { continue };
         let mut fields = managed_fields::edited(&object, &["kubeadm"]);
-        fields.retain(|field| field != "replicas" && (has_released_agent || !kept.contains(&field.as_str())));
+        fields.retain(|field| field != "replicas" && !kept.contains(&field.as_str()));
         if !fields.is_empty() {
             found.push(Reason::AddonEditLost.because(format!(
                 "kubeadm will reset these manually changed fields of {KUBE_SYSTEM}/{}: {}",
