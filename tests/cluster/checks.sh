@@ -166,4 +166,4 @@ cluster_status() {
     done
     isolated "$kindling" status --cluster "$work/present.toml" --kubeconfig "$work/seeds/admin.conf" --json
 }
-status_is_well() { [[ $(cluster_status | tee /dev/stderr | jq -r .state) == healthy ]]; }
+status_is_well() { [[ $(cluster_status | jq -c '[.state, .findings[]]' | tee /dev/stderr) == '["healthy"]' ]]; }

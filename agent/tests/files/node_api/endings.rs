@@ -168,6 +168,22 @@ fn repairs_wait_until_the_fault_that_they_repair_has_cleared() {
 }
 
 #[test]
+fn repeated_restore_waits_for_what_the_interrupted_attempt_has_disrupted() {
+    let Some(site) = without_kubeconfig() else { return };
+    site.directory.write("a.db", "a snapshot");
+    for is_fenced in [false, true] {
+        stage(&site, move |node, reports, status, facts| {
+            status.fenced = is_fenced && node == "master3" && reports == 0;
+            if node == "master1" && reports < 8 {
+                facts.units.push(Unit { state: "failed".into(), ..unit("chrony.service", "old") });
+            }
+        });
+        let output = &run(&site, "restore a.db --yes", 0)[0];
+        assert_eq!(lists(output, "earlier", "node-fault"), !is_fenced, "{output}");
+    }
+}
+
+#[test]
 fn direct_change_fails_only_for_what_it_has_caused() {
     let Some(site) = without_kubeconfig() else { return };
     site.script.lock().unwrap().changes = vec![Change::drift("/etc/hosts", Class::Reload, Vec::new())];

@@ -75,7 +75,8 @@ impl Flags {
         let health = health_after_bootstrap(&Runner::new(fleet, true, self.json))?;
         let attempt = self.access.file.directory().restore_attempt(&fleet.cluster.name);
         let is_first_attempt = !request.dry_run && attempt.begin(undo::earlier_data(fleet, &health));
-        let plan = Plan::new(&health, fleet.cluster.etcd_role(), owner.or(chosen))?;
+        let mut plan = Plan::new(&health, fleet.cluster.etcd_role(), owner.or(chosen))?;
+        plan.is_repeated |= !is_first_attempt;
         let keys = Keys::find(fleet, keys::optional_secrets(&file, self.secrets.is_given())?);
         keys.add_to(&mut source)?;
         let upload = Id::random()?;
@@ -160,7 +161,7 @@ impl Flags {
             preview.print(DRY_RUN);
         } else if request.yes || confirm() {
             let runner = Runner::new(preview.fleet, false, self.json);
-            let mut ending = ending::begin(runner.fleet, &self.access.file.directory());
+            let mut ending = ending::begin(runner.fleet, &self.access.file.directory(), true);
             nodes.iter().try_for_each(|node| runner.run(node, Operation::Unfence))?;
             verdict =
                 Some(ending::wait(&runner, &mut ending, Expectation::recovery(runner.fleet.etcd_nodes())));
@@ -204,7 +205,7 @@ impl Flags {
             preview.print(DRY_RUN);
         } else if request.yes || confirm() {
             let (runner, start) = (Runner::new(fleet, false, self.json), Instant::now());
-            let mut ending = ending::begin(fleet, &self.access.file.directory());
+            let mut ending = ending::begin(fleet, &self.access.file.directory(), plan.is_repeated);
             run(&runner)?;
             let result =
                 verdict.insert(ending::wait(&runner, &mut ending, Expectation::restore(plan.nodes())));

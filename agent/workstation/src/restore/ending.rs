@@ -13,9 +13,12 @@ use model::error::{CliError, Exit};
 pub const READY_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// A restore needs no kubeconfig. Without one, only the nodes' reports are judged.
-pub fn begin<'f>(fleet: &'f Fleet, directory: &ClusterDirectory) -> Ending<'f> {
+///
+/// What an interrupted attempt has left is not an earlier finding, so a repeated restore must wait until it has cleared.
+pub fn begin<'f>(fleet: &'f Fleet, directory: &ClusterDirectory, is_repeated: bool) -> Ending<'f> {
     let config = Kubeconfig::read(&directory.kubeconfig()).ok();
-    Ending::begin(Observer::new(config, None, Some(fleet)).with_all_pods())
+    let observer = Observer::new(config, None, Some(fleet)).with_all_pods();
+    if is_repeated { Ending::resume(observer, &fleet.cluster.nodes) } else { Ending::begin(observer) }
 }
 
 /// Waits for the nodes, which may reboot, and then for the cluster. Prints the verdict.

@@ -21,6 +21,8 @@ pub struct Plan<'n> {
     pub followers: Vec<&'n Node>,
     pub lost_members: Vec<&'n Node>,
     pub other_unreachable: Vec<&'n Node>,
+    /// Whether an earlier attempt has already disrupted the cluster.
+    pub is_repeated: bool,
 }
 
 pub fn names(nodes: &[&Node]) -> Vec<String> {
@@ -76,6 +78,7 @@ impl<'n> Plan<'n> {
                 .collect(),
             lost_members,
             other_unreachable,
+            is_repeated: successes(health).any(|(_, status)| status.fenced),
         })
     }
 
