@@ -183,7 +183,7 @@ fuzz: ## Fuzz every parser for one minute: READERS="cluster pem" SECONDS_EACH=60
 	tests/fuzz/run $(READERS)
 
 .PHONY: bench
-bench: build ## Run the benchmarks, compared with a plain kubeadm script: WHAT="demo image simulation node_api status deploy apply day_two formation hardening vip" RUNS=3
+bench: build ## Run the benchmarks, compared with a plain kubeadm script: WHAT="demo image simulation node_api status deploy apply day_two commands formation hardening vip" RUNS=3
 	AGENT=$(or $(AGENT),target/release/kindling-node) tools/test-image
 	tools/bench
 

@@ -16,8 +16,8 @@ WORK = pathlib.Path("build/ha-lecture-two-workers")
 # What is aimed at, in the whole upgrade.
 SILENCE_S = 1.0
 LOST = 3
-TIMES_PLAIN = 1.0
-STAGED_TIMES_PLAIN = 0.8
+TIMES_PLAIN = 0.7
+STAGED_TIMES_PLAIN = 0.5
 API = ("reads", "writes")
 
 

@@ -8,7 +8,7 @@ use host::api::objects::Object;
 use host::api::upgrade::{StoredPlan, config_map};
 use model::pki::admin;
 use model::role::NodeSpec;
-use model::upgrade::{DesiredState, Plan, Source, UpgradeSpec};
+use model::upgrade::{DesiredState, Plan, Source, Upgrade, UpgradeSpec, Work};
 use node::rollout::node::NodeUpgrader;
 use node::system::facts::Facts;
 use serde_json::{Value, json};
@@ -25,7 +25,7 @@ const START_PERIOD: Duration = Duration::from_secs(60);
 pub fn simulate(spec: &NodeSpec, secrets: &Secrets, workers: usize, measured: Duration) -> Value {
     let pair = admin(&secrets.ca, time::OffsetDateTime::now_utc()).expect("the CA can sign");
     let version = spec.kubernetes().expect("a worker runs Kubernetes").version;
-    let plan = Plan::new("a", "next", version, version, Source { url: String::new(), sums: String::new() });
+    let plan = Plan::new("a", version, Work::Upgrade(Upgrade::new("next", Source::default(), version)));
     let stored = StoredPlan::signed(&plan, &pair.clone().into()).expect("the key can sign");
     let upgrade_spec = UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: 0 };
     let end = START_PERIOD + measured;

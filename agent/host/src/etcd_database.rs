@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, HashSet};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::ControlFlow;
 
+use model::role::etcd_version::EtcdVersion;
+
 const MAGIC: u32 = 0xED0C_DAED;
 const FORMAT_VERSION: u32 = 2;
 /// The size of a page header, of a page element and of a bucket header.
@@ -115,11 +117,11 @@ impl<F: Read + Seek> Database<F> {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Visits the revisions, newest first.
-    fn revisions(mut self, visit: Walker<'_>) -> io::Result<()> {
+    /// Visits the entries of a bucket. The bucket `key` has the revisions, and the newest comes first.
+    fn bucket(mut self, wanted: &[u8], visit: Walker<'_>) -> io::Result<()> {
         let (root, mut bucket) = (self.page(self.root)?, None);
         let _ = self.walk(&root, 0, &mut |name, value| {
-            bucket = (name == b"key").then(|| value.to_vec());
+            bucket = (name == wanted).then(|| value.to_vec());
             Ok(if bucket.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
         let bucket = bucket.ok_or_else(damaged)?;
@@ -131,10 +133,22 @@ impl<F: Read + Seek> Database<F> {
         self.walk(&page, 0, visit).map(drop)
     }
 
+    /// Returns the version that all members have reached. etcd of an earlier minor version cannot use the database.
+    pub fn cluster_version(self) -> io::Result<EtcdVersion> {
+        let mut version = None;
+        self.bucket(b"cluster", &mut |key, value| {
+            if key == b"clusterVersion" {
+                version = str::from_utf8(value).ok().and_then(EtcdVersion::read);
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        version.ok_or_else(damaged)
+    }
+
     /// Returns the newest revision, or 0 if the database is empty.
     pub fn revision(self) -> io::Result<u64> {
         let mut newest = 0;
-        self.revisions(&mut |revision, _| {
+        self.bucket(b"key", &mut |revision, _| {
             newest = u64::from_be_bytes(array(revision, 0)?);
             Ok(ControlFlow::Break(()))
         })?;
@@ -144,7 +158,7 @@ impl<F: Read + Seek> Database<F> {
     /// Visits the current value of each key. Earlier revisions and deleted keys are left out.
     pub fn live_values(self, visit: Visitor<'_>) -> io::Result<()> {
         let mut seen = HashSet::new();
-        self.revisions(&mut |revision, message| {
+        self.bucket(b"key", &mut |revision, message| {
             let (key, value) = key_and_value(message)?;
             // A restore with a revision bump adds an entry without a key.
             if !key.is_empty() && seen.insert(key.to_vec()) && revision.len() == REVISION_BYTES {

@@ -63,6 +63,10 @@ pub trait Host {
     }
     /// Whether the etcd snapshot in the file `path` matches the checksum at the end of that file.
     fn has_valid_checksum(&self, path: &Path) -> io::Result<bool>;
+    /// Returns the cluster version in the etcd database file `path`.
+    fn read_etcd_version(&self, path: &Path) -> io::Result<model::role::etcd_version::EtcdVersion> {
+        etcd_database::Database::open(std::fs::File::open(path)?)?.cluster_version()
+    }
     /// Visits the live values in the etcd database file or snapshot `path`.
     fn read_etcd_values(&self, path: &Path, visit: etcd_database::Visitor<'_>) -> io::Result<()> {
         let content = self.read(path)?.ok_or(io::ErrorKind::NotFound)?;
@@ -166,6 +170,11 @@ pub trait Host {
     /// without a network.
     fn probe_dns(&self, _server: SocketAddr, _timeout: Duration) -> dns_probe::Pending {
         Box::new(|| Ok(false))
+    }
+    /// Whether another host answers for `address`, which this host has too. The default implementation is for a host
+    /// without a network.
+    fn is_held_elsewhere(&self, _address: std::net::Ipv4Addr) -> io::Result<bool> {
+        Ok(false)
     }
     /// Resolves a host name to its IPv4 addresses.
     fn resolve(&self, name: &str) -> io::Result<Vec<std::net::Ipv4Addr>>;

@@ -124,7 +124,31 @@ impl Link {
         for address in addresses {
             nix::unistd::write(&self.socket, &probe(self.mac.0, *address))?;
         }
-        listen(&self.socket, Instant::now() + duration, heard)
+        listen(&self.socket, Instant::now() + duration, &mut |frame| heard.hear(frame))
+    }
+
+    /// Whether another host answers a probe for `address`, which this interface has too.
+    ///
+    /// A switch would return the answer of a host with the same MAC address to that host. A second probe therefore asks
+    /// for a broadcast answer.
+    pub fn is_held_elsewhere(&self, address: Ipv4Addr) -> io::Result<bool> {
+        const ANSWER_TIME: Duration = Duration::from_millis(150);
+        let senders = [self.mac.0, [0xff; 6]];
+        for sender in senders {
+            let mut frame = probe(self.mac.0, address);
+            frame[22..28].copy_from_slice(&sender);
+            nix::unistd::write(&self.socket, &frame)?;
+        }
+        let mut is_held = false;
+        listen(&self.socket, Instant::now() + ANSWER_TIME, &mut |frame| {
+            // This host's own replies are captured too, but they go to other hosts.
+            is_held |= frame.len() >= 42
+                && frame[12..22] == [0x08, 0x06, 0, 1, 8, 0, 6, 4, 0, 2]
+                && frame[28..32] == address.octets()
+                && senders.iter().any(|it| frame[32..38] == *it)
+                && frame[38..42] == [0; 4];
+        })?;
+        Ok(is_held)
     }
 
     /// Tells the neighbours that the host `owner` has `address` (RFC 5227, section 2.3).
@@ -168,7 +192,7 @@ impl Question {
     }
 }
 
-fn listen(socket: &OwnedFd, until: Instant, heard: &mut Heard) -> io::Result<()> {
+fn listen(socket: &OwnedFd, until: Instant, hear: &mut dyn FnMut(&[u8])) -> io::Result<()> {
     let mut frame = [0; 2048];
     loop {
         let left = until.saturating_duration_since(Instant::now());
@@ -178,7 +202,7 @@ fn listen(socket: &OwnedFd, until: Instant, heard: &mut Heard) -> io::Result<()>
         let timeout = PollTimeout::try_from(left + Duration::from_millis(1)).unwrap_or(PollTimeout::ZERO);
         if poll(&mut [PollFd::new(socket.as_fd(), PollFlags::POLLIN)], timeout)? > 0 {
             let length = recv(socket.as_raw_fd(), &mut frame, MsgFlags::MSG_DONTWAIT)?;
-            heard.hear(&frame[..length]);
+            hear(&frame[..length]);
         }
     }
 }

@@ -369,6 +369,10 @@ impl Host for Linux {
         crate::dns_probe::start(server, timeout)
     }
 
+    fn is_held_elsewhere(&self, address: Ipv4Addr) -> io::Result<bool> {
+        crate::link::Link::at(address)?.is_held_elsewhere(address)
+    }
+
     fn ask_link(&self, interface: &str, addresses: &[Ipv4Addr]) -> io::Result<crate::link::Heard> {
         let ahead = self.asked.lock().expect("the mutex is not poisoned").take();
         match ahead.filter(|question| question.is(interface, addresses)) {

@@ -110,8 +110,10 @@ fn failing_addon_stops_an_upgrade_after_the_health_timeout_but_not_a_rollback() 
     for (is_rollback, phase) in [(false, "\"stopped\" all nodes have been upgraded, but"), (true, "\"done\"")]
     {
         let mut upgrade_spec = upgrade_spec();
-        upgrade_spec.plan.from = upgrade_spec.plan.kubernetes;
-        upgrade_spec.plan.is_rollback = is_rollback;
+        upgrade_spec.plan.kubernetes = upgrade_spec.plan.from();
+        if is_rollback {
+            upgrade_spec.plan.work = crate::upgrade::rollback_to(crate::upgrade::NEW, "v1.36.3");
+        }
         let host = upgraded(&upgrade_spec, "True");
         let (seconds, end) = run(&host, |_| set_daemon_set(&host, 1, "w2", 0));
         let cause = format!(

@@ -159,6 +159,7 @@ fn failure_of_each_phase_is_shown_until_a_later_run_succeeds() {
         ("complete-seed", "/var/lib/cloud/instance/user-data.txt.i"),
         ("keep-rotated-keys", paths::KEY_HISTORY),
         ("keep-applied-settings", paths::CONFIG_APPLIED),
+        ("switch-version", paths::VERSION_SWITCH),
         ("role-file", ROLE_FILE),
         ("identify-cluster", "/etc/kubernetes/pki/sa.key"),
         ("restore-certificates", paths::CERTS_RENEWAL),
@@ -170,13 +171,19 @@ fn failure_of_each_phase_is_shown_until_a_later_run_succeeds() {
     // The first two cannot fail. `reconfigure::reconcile` tests the third, and `guestinfo` the steps of the last.
     let elsewhere = ["delay-retry", "wait-for-dhcp", "reload-settings", "bootstrap"];
     for phase in PHASES.iter().filter(|it| !elsewhere.contains(&it.name)) {
-        let (name, host) = (phase.name, joined(if phase.name == "catch-up" { "cp1" } else { "w1" }));
+        let (name, host) = (
+            phase.name,
+            joined(if ["catch-up", "restore-manifests"].contains(&phase.name) { "cp1" } else { "w1" }),
+        );
         on_vmware(&host);
         let before = status_record::load(&host).unwrap().unwrap();
         let path = unreadable.iter().find(|it| it.0 == name).map(|it| it.1);
         host.unreadable.borrow_mut().extend(path.map(|path| (path.into(), ErrorKind::Other)));
         if name == "check-fence" {
             host.put(FENCED, "");
+        } else if name == "check-address" {
+            host.put(paths::ADDRESS_PROBE, "silent");
+            host.put("/fake/twin", "");
         } else if name == "restore-manifests" {
             host.put(paths::UPGRADING, "");
         } else if name == "sync-seed" {
@@ -204,6 +211,7 @@ fn failure_of_each_phase_is_shown_until_a_later_run_succeeds() {
         assert!(!published(&host).iter().chain(&agent.console.0).any(|it| it.contains(secret)), "{name}");
 
         host.unreadable.borrow_mut().clear();
+        host::Host::remove(&host, "/fake/twin".as_ref()).unwrap();
         host.disk.borrow_mut().files.remove(Path::new(FENCED));
         let status = start_agent(&host);
         assert_eq!((status.state, status.failure, status.warnings), (State::Done, None, vec![]), "{name}");

@@ -9,7 +9,6 @@ use model::role::types::HostOrAddress;
 use model::role::{NodeSpec, Role};
 use model::status::State;
 use node::backup::restore::Restore;
-use node::rollout::node::traffic;
 use node::system::control_planes::{current_or_known, known, refresh};
 use node::system::snapshots::take::Snapshotter;
 use node::system::split_brain;
@@ -115,51 +114,10 @@ fn stale_etcd_data_is_detected_through_an_added_node() {
     assert!(error.cause.contains("etcd on 10.0.0.14"), "{error}");
 }
 
-fn traffic_shift_stops_api_server(host: &Fake, spec: &NodeSpec) -> bool {
-    host.log.take();
-    traffic::with_traffic_shifted(host, spec, || Ok(())).expect("the work succeeds");
-    host.log.take().iter().any(|line| line.starts_with("run crictl stop"))
-}
-
-#[test]
-fn traffic_is_shifted_to_a_node_that_was_added_later() {
-    let (host, spec) = (control_plane(), without_peers());
-    assert!(!traffic_shift_stops_api_server(&host, &spec), "this is the only API server");
-    publish_added_node(&host);
-    assert!(traffic_shift_stops_api_server(&host, &spec));
-}
-
 /// Makes the node's own address the endpoint.
 pub fn use_as_endpoint(spec: &mut NodeSpec) {
     (spec.endpoint.host, spec.endpoint.vip) = (HostOrAddress::Address(spec.address()), None);
     spec.endpoint.port = model::ports::API_SERVER;
-}
-
-#[test]
-fn api_server_keeps_running_if_its_node_is_the_endpoint() {
-    let (host, mut spec) = (control_plane(), without_peers());
-    publish_added_node(&host);
-    use_as_endpoint(&mut spec);
-    assert!(!traffic_shift_stops_api_server(&host, &spec));
-}
-
-/// An external load balancer may have this API server as its only backend, and kubeadm needs the endpoint.
-#[test]
-fn stopped_api_server_is_free_to_restart() {
-    let (host, spec) = (control_plane(), without_peers());
-    publish_added_node(&host);
-    // The API server and the kubelet accept connections.
-    host.cluster.borrow_mut().powered_on.extend([std::net::IpAddr::from(spec.address())]);
-    host.put(model::paths::KUBELET_CONF, "clusters: [{cluster: {server: 'https://10.0.0.11:6443'}}]\n");
-    host.log.take();
-    traffic::with_traffic_shifted(&host, &spec, || Ok(())).expect("the work succeeds");
-    let has = |start: &str| host.log.borrow().iter().any(|line| line.starts_with(start));
-    assert!(has("run crictl stop") && !has("signal "), "{:?}", host.log);
-}
-
-#[test]
-fn last_api_server_keeps_running_although_the_role_file_has_peers() {
-    assert!(!traffic_shift_stops_api_server(&control_plane(), &spec("cp1")));
 }
 
 #[test]
@@ -199,4 +157,28 @@ fn removed_node_is_dropped_from_the_record() {
     host.cluster.borrow_mut().control_planes.get_or_insert_default().remove("cp4");
     refresh(&host, &spec).expect("the API responds");
     assert_eq!(known(&host, &spec), ROLE_FILE_PEERS);
+}
+
+#[test]
+fn clone_does_not_start_etcd_unless_the_network_answers_every_probe() {
+    use node::system::address_conflict::{calibrate, check};
+    let spec = spec("cp1");
+    for network_answers in [false, true] {
+        let host = control_plane();
+        let clone = |host: &Fake| {
+            let clone = host.clone();
+            clone.cluster.borrow_mut().powered_on.clear();
+            clone.put("/fake/twin", "");
+            clone
+        };
+        check(&clone(&host), &spec).expect("nothing is known about the network yet");
+        host.cluster.borrow_mut().powered_on.extend([std::net::IpAddr::from(spec.address())]);
+        if network_answers {
+            host.put("/fake/twin", "");
+        }
+        calibrate(&host, &spec).unwrap();
+        assert_eq!(check(&clone(&host), &spec).is_ok(), network_answers);
+        host.put("/fake/twin", "");
+        check(&host, &spec).expect("the original's kubelet may restart");
+    }
 }

@@ -368,7 +368,7 @@ fn rejected_node_update_appears_in_the_status_and_eventually_stops_the_upgrade()
 #[test]
 fn rollback_assigns_tasks_while_a_webhook_rejects_node_updates() {
     let (host, mut rollback) = (draining(&[], &[]), upgrade_spec());
-    rollback.plan.is_rollback = true;
+    rollback.plan.work = crate::upgrade::rollback_to(crate::upgrade::NEW, "v1.36.3");
     host.cluster.borrow_mut().upgrade = Some(crate::upgrade::stored(&rollback));
     host.cluster.borrow_mut().rejects_node_changes = true;
     assert!(step(&host, None).contains(&format!("{BOOT}/status")));

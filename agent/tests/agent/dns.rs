@@ -135,35 +135,6 @@ fn a_cluster_is_up_when_the_service_leads_to_cluster_dns() {
     assert_eq!(dns(&host).unled, 0, "it did not wait");
 }
 
-fn resyncs(host: &Fake) -> usize {
-    host.log
-        .borrow()
-        .iter()
-        .filter(|line| line.starts_with("Patch ") && line.contains("/pods/coredns-"))
-        .count()
-}
-
-#[test]
-fn bootstrap_resyncs_unready_coredns_pods_for_a_limited_time() {
-    let (spec, host) = (spec("cp1"), machine("cp1"));
-    change_dns(&host, |dns| dns.trouble = Some("ContainerCreating".into()));
-    assert_eq!(run(&spec, &host).state, State::Failed);
-    // Two pods, about every 0.7 s for 30 s, although the step waited for minutes.
-    assert!((40..200).contains(&resyncs(&host)), "{}", resyncs(&host));
-}
-
-#[test]
-fn coredns_pods_are_not_resynced_if_ready_or_after_bootstrap() {
-    let (spec, host) = (spec("cp1"), machine("cp1"));
-    change_dns(&host, |dns| dns.unled = 5);
-    assert_eq!(run(&spec, &host).state, State::Done);
-    assert_eq!(resyncs(&host), 0);
-    change_dns(&host, |dns| dns.trouble = Some("ContainerCreating".into()));
-    host.boot();
-    start_agent(&host);
-    assert_eq!(resyncs(&host), 0);
-}
-
 #[test]
 fn a_cluster_without_names_is_not_up_and_says_why() {
     let (spec, host) = (spec("cp1"), machine("cp1"));

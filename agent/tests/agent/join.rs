@@ -258,7 +258,11 @@ fn a_worker_waits_until_an_upgrade_has_reached_all_control_planes() {
     let (spec, host) = (spec("w1"), machine("w1"));
     let source = Source { url: "http://images.test".into(), sums: String::new() };
     let [from, to] = ["v1.36.3", "v1.37.2"].map(|version| version.parse().unwrap());
-    let plan = Plan::new("a", "1.37.2-1", from, to, source);
+    let plan = Plan::new(
+        "a",
+        to,
+        model::upgrade::Work::Upgrade(model::upgrade::Upgrade::new("1.37.2-1", source, from)),
+    );
     let mut under_way =
         crate::upgrade::stored(&UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: 0 });
     host.cluster.borrow_mut().upgrade = Some(under_way.clone());

@@ -5,7 +5,6 @@ mod apply;
 mod boot;
 mod certs;
 mod client;
-mod control_plane_upgrade;
 mod control_planes;
 mod coordinator;
 mod data_disks;

@@ -55,7 +55,10 @@ fn etcd_node_refuses_a_plan_with_another_image_digest() {
     assert!(!is_untouched(&signed));
     let genuine = signed.cluster.borrow().upgrade.clone().unwrap();
     let (mut changed, mut unsigned) = (genuine.clone(), genuine.clone());
-    changed.insert("plan".into(), genuine["plan"].replace(&upgrade_spec().plan.source.sums, &"0".repeat(64)));
+    changed.insert(
+        "plan".into(),
+        genuine["plan"].replace(&upgrade_spec().plan.update().unwrap().source.sums, &"0".repeat(64)),
+    );
     unsigned.remove("signature");
     for (data, why) in [(changed, "does not match its signature"), (unsigned, "is not signed")] {
         let host = node("etcd1");

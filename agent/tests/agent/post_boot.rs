@@ -41,7 +41,7 @@ fn cluster(upgrade_spec: &UpgradeSpec, image: &str, task: Option<Task>) -> Fake 
     });
     let labels = json!({ "kindling/image": NEW, "node-role.kubernetes.io/control-plane": "" });
     let control_plane = json!({
-        "metadata": { "name": "cp2", "uid": "cp2", "labels": labels },
+        "metadata": { "name": "cp2", "uid": "cp2", "labels": labels, "annotations": { REPORT: json!(Report { done: Done::Kubeadm, ..report }).to_string() } },
         "status": { "conditions": ready, "addresses": [{ "type": "InternalIP", "address": "10.0.0.12" }] },
     });
     host.cluster.borrow_mut().upgrade = Some(stored(upgrade_spec));

@@ -264,7 +264,7 @@ fn after_a_snapshot() -> (Fake, Snapshot) {
     let host = control_plane();
     let snapshot = take(&host, 2).expect("etcd runs");
     write_data(&host, "what came later");
-    host.cluster.borrow_mut().kubernetes = Some(upgrade_spec().plan.from);
+    host.cluster.borrow_mut().kubernetes = Some(upgrade_spec().plan.from());
     host.cluster.borrow_mut().upgrade = Some(crate::upgrade::stored(&upgrade_spec()));
     (host, snapshot)
 }

@@ -177,6 +177,17 @@ fn wrong(command: &shell::Command, targets: &BTreeSet<String>, only_named: bool)
 }
 
 #[test]
+fn manual_lists_the_periodic_duties_in_order() {
+    let manual = include_str!("../../../docs/concepts.md");
+    let section = manual.split("\n## ").find(|it| it.starts_with("Periodic duties")).unwrap();
+    let listed = section.lines().filter_map(|it| it.strip_prefix("| `")?.split('`').next());
+    assert_eq!(
+        Vec::from_iter(listed),
+        Vec::from_iter(node::commands::duties::DUTIES.iter().map(|it| it.name))
+    );
+}
+
+#[test]
 fn the_parser_itself_is_sound() {
     command_line::Cli::command().debug_assert();
 }

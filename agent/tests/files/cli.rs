@@ -170,14 +170,14 @@ fn a_flag_without_effect_is_refused_or_reported() {
         ("snapshot now --kubeconfig seeds/admin.conf --role-file seeds/master1/role.toml", "--role-file"),
         ("plan", "--node"),
         ("plan --secrets secrets.toml", "--node"),
-        ("plan seeds/node1/role.toml --node master1", "--node"),
+        ("plan --role-file seeds/node1/role.toml --node master1", "--node"),
         ("upgrade", "SOURCE"),
         ("rollout status --dry-run", "--dry-run"),
         ("rollout resume --listen 0.0.0.0:8080", "SOURCE"),
     ] {
         workstation.expect(line, 2, fragment);
     }
-    workstation.expect("explain vip --age-identity key.txt", 0, "--age-identity has no effect");
+    workstation.expect("explain vip --age-identity key.txt", 2, "--age-identity");
 }
 
 #[test]

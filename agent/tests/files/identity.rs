@@ -167,10 +167,10 @@ fn render_refuses_to_replace_seeds_of_another_identity() {
     let workstation = Workstation::rendered();
     workstation.use_secrets(&NEW);
     for args in RENDERS {
-        let text = workstation.refuses(args, "seeds/cp1/role.toml belongs to another cluster");
+        let text = workstation.refuses(args, "/role.toml belongs to another cluster");
         assert!(text.contains("from a backup") && text.contains("--new-cluster"), "{text}");
     }
-    workstation.refuses(&["render", "--no-endpoint-check"], "belongs to another cluster");
+    workstation.refuses(&["render", "--no-endpoint-check"], "seeds/cp1/role.toml belongs to another cluster");
     for (part, secrets) in [
         (Part::FrontProxyCa, Secrets { front_proxy_ca: NEW.front_proxy_ca.clone(), ..OLD.clone() }),
         (Part::EtcdCa, Secrets { etcd_ca: NEW.etcd_ca.clone(), ..OLD.clone() }),

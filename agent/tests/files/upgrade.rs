@@ -97,6 +97,7 @@ impl Api {
                         (200, config_map.to_string())
                     }
                     path if path.starts_with("/api/v1/nodes/") => (200, "{}".to_owned()),
+                    path if path.starts_with("/api/v1/pods") => (200, r#"{"items": []}"#.to_owned()),
                     _ => (404, "{}".to_owned()),
                 };
                 assert!(head[0].contains("/version") || head.contains(&"accept-encoding: gzip".into()));
@@ -210,7 +211,7 @@ fn a_plan_lists_its_steps_and_the_reason_of_each_refusal_and_warning() {
     assert_eq!(values(&plan["warning_details"], "reason"), ["no-cluster-file"]);
     assert_eq!(
         values(&plan["steps"], "action"),
-        ["download", "upgrade-control-plane", "reboot-control-plane", "upgrade-workers"]
+        ["download", "reboot-control-plane", "upgrade-control-plane", "upgrade-workers"]
     );
 
     let (_, plan) = api.json("upgrade update --dry-run --drain-timeout 40m --nodes-only");
@@ -301,6 +302,7 @@ fn damaged_update_is_refused_until_its_files_are_copied_again() {
     api.scratch.write(&path(names[3]), names[3]);
     let mut plan = api.plan();
     plan["source"]["sums"] = sha256(&list).into();
+    plan["image"] = "1.33.4-261226.2327-4ec3b52".into();
     api.store_plan(plan);
 
     let resume = "rollout resume update --listen 127.0.0.1:0";
@@ -322,6 +324,19 @@ fn damaged_update_is_refused_until_its_files_are_copied_again() {
         api.scratch.write(&path(name), name);
     }
     assert_eq!(api.json(&format!("{resume} --dry-run")).0, 0);
+}
+
+#[test]
+fn version_is_a_source_only_if_the_nodes_report_it_as_staged() {
+    let api = Api::start();
+    let image = api.plan()["image"].as_str().unwrap().to_owned();
+    for (source, expected) in
+        [(image.as_str(), "did not report it as staged"), ("1.33.9-1", "the source has image 1.33.9-1")]
+    {
+        let (code, result) = api.json(&format!("rollout resume {source}"));
+        assert!(code == 78 && result["error"]["cause"].as_str().unwrap().contains(expected), "{result}");
+    }
+    assert_eq!(*api.writes.lock().unwrap(), [""; 0]);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Real daemons in network namespaces: keepalived, haproxy, nginx and etcd under what breaks in real life. Root is needed.
 
+mod clone;
 mod disk;
 mod endpoint;
 mod etcd;

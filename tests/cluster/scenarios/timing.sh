@@ -39,3 +39,24 @@ time_image_upgrade() {
         eventually "$node has downloaded no container image" 1 test -z "$(inside "$node" journalctl -qu kindling-upgrade --grep 'importing |using the bundle')"
     done
 }
+
+# Scenario: The time of each command that inspects or maintains a running cluster.
+time_commands() {
+    local command
+    local -a commands=(
+        version kubeconfig 'node status' 'node logs --unit kubelet' 'node dmesg' 'node services' 'node containers' 'node certs' 'node slots'
+        'node disk' 'node disk --usage' 'node network' 'node metrics' 'node operations' 'node prune --yes' 'etcd members' 'etcd status'
+        'etcd defrag' 'snapshot now' 'snapshot list' 'snapshot fetch timed.db' 'snapshot verify timed.db' 'operator add timed --role viewer'
+        'operator list' 'operator revoke timed' 'operator sync' 'secrets fetch' support 'render --node node1' 'apply --dry-run'
+        'node restart kubelet node1' 'node renew-certs master1' 'reboot node1 --yes' 'rollout status' 'rollout history'
+    )
+    for command in "${commands[@]}"; do
+        # shellcheck disable=SC2086  # several words
+        timed "$command" $command
+    done
+}
+
+# Scenario: The time to rotate all keys.
+time_identity_rotation() {
+    timed 'secrets rotate-identity' secrets rotate-identity --yes
+}

@@ -23,13 +23,13 @@ troubles() {
     paused
     new_worker_waits
     no_room_for_copies
-    all_lose_power
     never_back
+    all_lose_power
     worker_falls_back
     eventually "an operator's cordon stayed" 1 test "$(cordoned)" = node1
     kubectl uncordon node1
     cat "$work/broken-rules"
-    eventually "never had two machines a turn, nor was a kubelet newer than an API server" 1 test ! -s "$work/broken-rules"
+    eventually "never had two machines a turn, nor was a worker's kubelet newer than an API server" 1 test ! -s "$work/broken-rules"
     is_upgraded
 }
 
@@ -85,9 +85,9 @@ small_var() { # MACHINE [SIZE]
 keep_watch() {
     local seen
     while sleep 3; do
-        seen=$(kubectl get nodes -o 'jsonpath={range .items[*]}{.status.nodeInfo.kubeletVersion} {.metadata.annotations.kindling/turn}{"\n"}{end}' 2>/dev/null) || continue
+        seen=$(kubectl get nodes -o 'jsonpath={range .items[*]}{.metadata.name} {.status.nodeInfo.kubeletVersion} {.metadata.annotations.kindling/turn}{"\n"}{end}' 2>/dev/null) || continue
         (($(grep -c task <<<"$seen") <= 1)) || echo "$seen"
-        grep -qv "^$version " <<<"$seen" || continue
+        grep -qvE "^master| $version " <<<"$seen" || continue
         kubectl -n kube-system get pods -l component=kube-apiserver -o 'jsonpath={..spec.containers[*].image}' 2>/dev/null | grep ":$version" || true
     done
 }
@@ -128,17 +128,16 @@ conductors_fail() {
 nobody_has_a_turn() { local all && all=$(turns) && [[ -z $all ]]; }
 
 upgraded_nodes() {
-    upgrade_command status --json | jq -r '.node_states | to_entries[] | .key + " " + .value.state' | grep -E ' (upgraded|waiting-to-drain)$'
+    upgrade_command status --json | jq -r '.node_states | to_entries[] | .key + " " + .value.state' | grep -E ' (upgraded|waiting-for-kubeadm)$'
 }
 
 # The cluster stays half upgraded for a while.
 paused() {
     local before
-    within "kubeadm changes the first control plane" 1800 some_node_is upgrading-control-plane
-    within "it is paused" 60 upgrade_command pause
+    pause_after_first_control_plane
     within "that control plane comes to an end" 900 nobody_has_a_turn
     before=$(upgraded_nodes) || true
-    eventually "it alone is upgraded" 1 test "$(grep -c ' waiting-to-drain$' <<<"$before")" = 1
+    eventually "it alone is upgraded" 1 test "$(grep -c ' waiting-for-kubeadm$' <<<"$before")" = 1
     eventually "no certificate is renewed meanwhile" 1 inside "${control_planes[-1]}" sh -c 'kindling certs renew --force | grep "skipped: an upgrade is in progress"'
     within "with both versions a Service's name leads to a pod of another node" 120 names_lead_elsewhere "${control_planes[@]}" node1
     sleep "${MIXED:-30}"

@@ -109,10 +109,8 @@ crashed_rollback() {
     local watcher sick runs etcd_stays
     beside=yes upgrade_command "$UPDATE_FROM" --yes &>"$work/upgrade" &
     watcher=$!
-    within "kubeadm upgrades the first control plane node" 1200 some_node_is upgrading-control-plane
-    upgrade_command pause
-    within "that node is upgraded" 900 some_node_is waiting-to-drain
-    sick=$(upgrade_status '.node_states | to_entries[] | select(.value.state == "waiting-to-drain").key' | tail -n 1 | tr -d '"')
+    pause_after_first_control_plane
+    sick=$(upgrade_status '.node_states | to_entries[] | select(.value.state == "waiting-for-kubeadm").key' | tail -n 1 | tr -d '"')
     inside "$sick" sed -i -E 's/^    - (kube-apiserver|etcd)$/&\n    - --bogus/' /etc/kubernetes/manifests/{kube-apiserver,etcd}.yaml
     runs=$(agent_runs "$sick")
     power off "$sick"

@@ -21,10 +21,19 @@ upgrade() {
         recorder=$!
     fi
     upgrade_under_clients
+    [[ $kindling == "${RELEASED_KINDLING-}" ]] || eventually "kubeadm has restarted no component" 1 kubeadm_restarted_nothing
     [[ -n $minimum ]] || return 0
     kill "$recorder"
     cat "$work/etcd-versions"
     eventually "every etcd member ran $minimum or later before any ran the next minor version" 1 etcd_was_patched_first "$minimum"
+}
+
+kubeadm_restarted_nothing() {
+    local node log
+    for node in "${control_planes[@]}"; do
+        log=$(inside "$node" cat /var/log/kindling/kubeadm.log) || return 1
+        ! grep 'Moved new manifest\|Moving new manifest' <<<"$log" || return 1
+    done
 }
 
 # Prints the etcd patch release that this upgrade must pass through, or nothing if etcd keeps its minor version.
@@ -88,7 +97,7 @@ serving_upgrade() {
     upgrade_command "$UPDATE_FROM" --stage-only --yes | tee "$work/staging"
     etcd_fsyncs >"$work/fsyncs-after"
     eventually "a worker has received no control plane image" 1 lacks_new_api_server node1
-    upgrade_with_running_clients
+    upgrade_with_running_clients "$(<"$UPDATE_FROM/../version")"
     next_update_unpins
 }
 lacks_new_api_server() { # NODE
@@ -141,8 +150,8 @@ upgrade_under_clients() {
     start_clients
     upgrade_with_running_clients
 }
-upgrade_with_running_clients() {
-    upgrade_command "${UPDATE_FROM:?the folder update of the next image}" --yes >"$work/upgrade" ||
+upgrade_with_running_clients() { # [SOURCE]
+    upgrade_command "${1:-${UPDATE_FROM:?the folder update of the next image}}" --yes >"$work/upgrade" ||
         fail "the upgrade ended with $?"$'\n'"$(tail -n 20 "$work/upgrade")"
     cat "$work/upgrade"
     is_upgraded
@@ -229,13 +238,13 @@ blocked_drain() {
     eventually "every node takes pods" 1 all_take_pods
 }
 
-# Scenario: The upgrade is aborted after kubeadm has run, then started again.
+# Scenario: The upgrade is aborted after the control plane has the new version and before kubeadm has run, then started again.
 begun_anew() {
     local watching
     every=500ms start_clients
     beside=yes upgrade_command "$UPDATE_FROM" --yes --json >"$work/upgrade" &
     watching=$!
-    within "kubeadm changes the first control plane" 1200 some_node_is upgrading-control-plane
+    within "the first control plane node has rebooted" 1200 some_node_is checking-health
     within "it is aborted" 60 upgrade_command abort
     wait "$watching" || fail "who watched the upgrade did not see its end"
     eventually "the last line says so" 1 jq -se '.[-1] | .state == "aborted"' "$work/upgrade"
@@ -243,6 +252,11 @@ begun_anew() {
     eventually "the next plan goes from the old version" 1 jq -e ".from == \"$version\" and .refusals == []" "$work/plan"
     ends_with 0 '^done' "$UPDATE_FROM" --yes
     is_upgraded
+}
+pause_after_first_control_plane() {
+    within "the first control plane node has rebooted" 1800 some_node_is checking-health
+    within "the upgrade is paused" 60 upgrade_command pause
+    within "that node has passed its health checks" 900 some_node_is waiting-for-kubeadm
 }
 resumes() { ends_with 0 '"state":"running"' resume --json; }
 some_node_is() { upgrade_status "any(.node_states[]; .state == \"$1\")"; } # STATE
@@ -262,7 +276,7 @@ long_pause() {
     every=500ms start_clients
     beside=yes upgrade_command "$UPDATE_FROM" --workers 2 --yes >"$work/upgrade" &
     watching=$!
-    within "kubeadm changes the control plane" 1800 some_node_is upgrading-control-plane
+    within "the control plane node has rebooted" 1800 some_node_is checking-health
     within "it is paused" 300 upgrade_command pause
     within "the control plane comes to an end" 900 nobody_has_a_turn
     mkdir "$clock"
@@ -284,8 +298,8 @@ long_pause() {
     within "with both versions a Service's name leads to a pod of another node" 120 names_lead_elsewhere "${nodes[@]}"
     eventually "no node began meanwhile" 1 nobody_has_a_turn
     within "it is resumed" 60 upgrade_command resume
-    within "the conductor goes on" 300 grep -q 'master1: draining' "$work/upgrade"
-    within "the control plane has the new image" 900 grep -q 'node.: draining' "$work/upgrade"
+    within "the conductor goes on" 300 grep -q 'master1: running kubeadm' "$work/upgrade"
+    within "the control plane is upgraded" 900 grep -q 'node.: draining' "$work/upgrade"
     count_dns >"$work/dns" &
     looking=$!
     wait "$watching" || fail "the upgrade ended with $?"$'\n'"$(tail -n 20 "$work/upgrade")"
@@ -328,22 +342,21 @@ etcd_falls_back() {
     all_asserted "after a machine of etcd fell back"
 }
 
-# Scenario: The operator rolls back after kubeadm has upgraded one control plane node.
+# Scenario: The operator rolls back after one control plane node has rebooted into the next minor version.
 turn_back() {
     local update=${UPDATE_FROM:?the folder update of the next image} before watching
     before=$(<"$image/version")
     kubectl create configmap written-before
     beside=yes upgrade_command "$update" --yes &>"$work/upgrade" &
     watching=$!
-    within "the first control plane is upgraded" 1200 some_node_is waiting-to-drain
-    upgrade_command pause
+    pause_after_first_control_plane
     kubectl create configmap written-meanwhile
     within "the cluster goes back" 900 upgrade_command rollback --yes
     cat "$work/last"
     watcher_reports_replacement "$watching"
     eventually "each API server is of $version" 1 api_servers_are "$version"
     eventually "so is what kubeadm keeps" 1 kubeadm_keeps "$version"
-    eventually "each machine still runs $before" 1 images_are "$before"
+    eventually "each machine runs $before" 1 images_are "$before"
     eventually "every node takes pods" 1 all_take_pods
     eventually "what was written is there" 1 kubectl get configmap written-before written-meanwhile -o name
     expect_patched_etcd

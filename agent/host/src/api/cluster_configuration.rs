@@ -5,14 +5,17 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::objects::ConfigMap;
-use super::paths::KUBEADM_CONFIG;
+use super::objects::{ConfigMap, Patch};
+use super::paths::{KUBE_SYSTEM, KUBEADM_CONFIG};
 use super::read::Reader;
+use super::write::Writer;
 use crate::kube::KubeError;
 use model::render::ETCD_QUOTA;
 use model::role::components::Component;
 use model::role::types::KubernetesVersion;
 use model::text::yaml;
+
+const KEY: &str = "ClusterConfiguration";
 
 /// Reads the `kubeadm-config` ConfigMap.
 pub fn read(api: &impl Reader) -> Result<ConfigMap, KubeError> {
@@ -22,6 +25,20 @@ pub fn read(api: &impl Reader) -> Result<ConfigMap, KubeError> {
 /// Like [`read`], but returns `None` if the ConfigMap does not exist.
 pub fn find(api: &impl Reader) -> Result<Option<ConfigMap>, KubeError> {
     api.find(KUBEADM_CONFIG)
+}
+
+/// Sets the Kubernetes version in `config_map`, which [`read`] has returned, and keeps all other settings.
+pub fn set_version(
+    api: &impl Writer,
+    config_map: &ConfigMap,
+    version: KubernetesVersion,
+) -> Result<(), KubeError> {
+    const FIELD: &str = "kubernetesVersion:";
+    let lines = config_map.data.get(KEY).into_iter().flat_map(|text| text.lines());
+    let text = lines
+        .map(|it| if it.starts_with(FIELD) { format!("{FIELD} {version}\n") } else { format!("{it}\n") });
+    let patch = Patch { data: [(KEY.to_owned(), Some(text.collect()))].into(), ..Patch::default() };
+    api.patch_config_map(KUBE_SYSTEM, "kubeadm-config", &patch)
 }
 
 /// The fields of the ClusterConfiguration that Kindling reads
@@ -72,7 +89,7 @@ struct Argument {
 impl ClusterConfiguration {
     /// Reads the ClusterConfiguration in a ConfigMap; `None` where there is none that can be read.
     pub fn of(config_map: &ConfigMap) -> Option<Self> {
-        yaml::read(config_map.data.get("ClusterConfiguration")?).ok()
+        yaml::read(config_map.data.get(KEY)?).ok()
     }
 
     /// The cluster's version without a suffix such as `-rc.1`, which does not matter for compatibility.

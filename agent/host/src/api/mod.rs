@@ -15,7 +15,6 @@ pub mod events;
 pub mod flannel;
 pub mod formation;
 pub mod json;
-pub mod kept;
 pub mod kubeadm_addons;
 pub mod kubeconfig;
 pub mod lease;

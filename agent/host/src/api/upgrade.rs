@@ -33,8 +33,7 @@ use model::ledger::history::Origin;
 use model::order::{Invalid, Kind, Signature, Signer, UnusableKey, Verifier};
 use model::role::types::{KubernetesVersion, RoleName};
 use model::upgrade::{
-    ASSIGNMENT, Assignment, DesiredState, NEWEST_PLAN_VERSION, NodeStatus, Phase, Plan, REPORT, State,
-    UpgradeSpec,
+    ASSIGNMENT, Assignment, DesiredState, NodeStatus, Phase, Plan, REPORT, State, UpgradeSpec,
 };
 
 pub const NAME: &str = "kindling-upgrade";
@@ -132,7 +131,7 @@ pub fn read(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError> {
 /// Reads the state of the last upgrade, even if other work has followed it.
 pub fn read_last_upgrade(api: &impl Reader) -> Result<Option<UpgradeState>, KubeError> {
     match read(api)? {
-        Some(state) if !state.upgrade_spec.plan.work.is_upgrade() => read_in(api, KUBE_SYSTEM, LAST_UPGRADE),
+        Some(state) if !state.upgrade_spec.plan.changes_image() => read_in(api, KUBE_SYSTEM, LAST_UPGRADE),
         state => Ok(state),
     }
 }
@@ -140,13 +139,9 @@ pub fn read_last_upgrade(api: &impl Reader) -> Result<Option<UpgradeState>, Kube
 fn read_in(api: &impl Reader, namespace: &str, name: &str) -> Result<Option<UpgradeState>, KubeError> {
     let Some(ConfigMap { data, metadata }) = api.find_config_map(namespace, name)? else { return Ok(None) };
     let plan: Plan = parse(&data, PLAN)?;
-    if plan.version > NEWEST_PLAN_VERSION {
-        let reason = format!("the plan has format version {}, which needs a newer Kindling", plan.version);
-        return Err(KubeError::Answer { path: super::paths::UPGRADE_STATE.to_owned(), reason });
-    }
     let attempt = parse(&data, ATTEMPT)?;
     let stopping: Option<(u32, String)> = parse_optional(&data, STOPPING)?;
-    let before = plan.from.min(plan.kubernetes);
+    let before = plan.from().min(plan.kubernetes);
     let kubelets = if data.contains_key(KUBELETS) { parse(&data, KUBELETS)? } else { before };
     let since = if data.contains_key(SINCE) { parse(&data, SINCE)? } else { 0 };
     let mut machines = Vec::new();

@@ -97,18 +97,6 @@ pub trait Writer: Reader {
         send(self, Method::Delete, &paths::object::<Pod>(Some(namespace), pod), Some(&options))
     }
 
-    /// Makes the kubelet sync the pod now, instead of after a backoff. `nonce` must differ from the previous call's.
-    fn resync_pod(&self, namespace: &str, pod: &str, nonce: &str) -> Result<(), KubeError> {
-        let patch = Patch::annotations([("kindling/resync".to_owned(), Some(nonce.to_owned()))]);
-        self.patch::<Pod>(Some(namespace), pod, &patch)
-    }
-
-    /// Like [`Self::delete_pod`], without waiting for the kubelet.
-    fn force_delete_pod(&self, namespace: &str, pod: &str, uid: &str) -> Result<(), KubeError> {
-        let options = json!({ "gracePeriodSeconds": 0, "preconditions": { "uid": uid } });
-        send(self, Method::Delete, &paths::object::<Pod>(Some(namespace), pod), Some(&options))
-    }
-
     /// Deletes the pods of `namespace` on `node` without waiting for the node's kubelet.
     fn force_delete_pods(&self, namespace: &str, node: &str) -> Result<(), KubeError> {
         send(self, Method::Delete, &paths::pods_to_force_delete(namespace, node), None)

@@ -49,7 +49,6 @@ impl Fake {
             path if path.ends_with("/configmaps/kindling-restored") => self.restored(request),
             path if path.ends_with("/kubeadm-config") => self.kubeadm_config(request),
             path if path.ends_with("/kubelet-config") => self.kubelet_config(),
-            path if path.ends_with("/kindling-before-upgrade") => self.kept(request),
             "/version" => self.api_version(),
             path if path.ends_with("/cluster-info") => self.cluster_info(),
             path if path.starts_with("/api/v1/nodes/") => self.node(request),
@@ -105,14 +104,6 @@ impl Fake {
     fn kubelet_config(&self) -> Answer {
         let data = json!({ "kubelet": "kind: KubeletConfiguration\n" });
         Ok(json!({ "metadata": metadata("kubelet-config"), "data": data }).to_string())
-    }
-
-    /// The copy that is made before an upgrade.
-    fn kept(&self, request: &Request<'_>) -> Answer {
-        let mut cluster = self.cluster.borrow_mut();
-        let kept = cluster.kept.as_mut().ok_or(MISSING)?;
-        patch(kept, request);
-        Ok(json!({ "metadata": metadata("kindling-before-upgrade"), "data": kept }).to_string())
     }
 
     fn restored(&self, request: &Request<'_>) -> Answer {
@@ -241,10 +232,6 @@ impl Fake {
     /// The note on who made the cluster: read, or made once. Other ConfigMaps are made at the same path.
     fn formation(&self, request: &Request<'_>) -> Answer {
         let cluster = &mut *self.cluster.borrow_mut();
-        if request.body.is_some_and(|body| body["metadata"]["name"] == "kindling-before-upgrade") {
-            cluster.kept.get_or_insert_default();
-            return Ok("{}".into());
-        }
         if let Some(body) = request.body.filter(|body| body["metadata"]["name"] == "kindling-restored") {
             cluster.restored.get_or_insert(body["data"].clone());
             return Ok("{}".into());

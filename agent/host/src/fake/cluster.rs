@@ -78,8 +78,6 @@ pub struct ClusterState {
     pub upgrade: Option<BTreeMap<String, String>>,
     /// The data of the note on a restore.
     pub restored: Option<Value>,
-    /// The copy of kubeadm's ConfigMaps, where one was made.
-    pub kept: Option<BTreeMap<String, String>>,
     /// Answers to a GET by its path, before all others.
     pub answers: BTreeMap<String, Value>,
     /// The objects that follow from the ledger, by path. With `None`, the API does not store them.

@@ -17,6 +17,11 @@ impl Host for Fake {
         Ok(content.ends_with(b"\n") && !String::from_utf8_lossy(&content).contains("damaged"))
     }
 
+    fn read_etcd_version(&self, _: &Path) -> io::Result<model::role::etcd_version::EtcdVersion> {
+        model::role::etcd_version::EtcdVersion::read(&self.etcd_cluster_version.borrow())
+            .ok_or(io::ErrorKind::InvalidData.into())
+    }
+
     /// Each line `KEY BASE64` of a fake snapshot is a live value, if its key starts with `/registry/`.
     fn read_etcd_values(&self, path: &Path, visit: crate::etcd_database::Visitor<'_>) -> io::Result<()> {
         use base64::Engine as _;
@@ -272,6 +277,10 @@ impl Host for Fake {
     }
 
     /// Answers as a network without other machines.
+    fn is_held_elsewhere(&self, _: Ipv4Addr) -> io::Result<bool> {
+        Ok(self.has("/fake/twin"))
+    }
+
     fn ask_link(&self, _: &str, _: &[Ipv4Addr]) -> io::Result<crate::link::Heard> {
         Ok(crate::link::Heard::default())
     }

@@ -138,6 +138,7 @@ impl Fake {
                 Ok(String::new())
             }
             ["upgrade", "apply", "phase", ..] => Ok(String::new()),
+            ["upgrade", verb] => self.upgrade_kubeadm(verb == "apply", half),
             ["init"] => self.init(args, half),
             ["join"] => self.join(args, half),
             _ => Err(format!("unknown command {words:?} for \"kubeadm\"")),
@@ -303,11 +304,16 @@ impl Fake {
     }
 
     fn write_component(&self, component: &str) {
+        let text = self.component(component, &self.kubeadm_version().to_string());
+        self.leave_private(&format!("/etc/kubernetes/manifests/{component}.yaml"), &text);
+    }
+
+    pub(super) fn component(&self, component: &str, tag: &str) -> String {
         let etcd = if self.is_external() { "external" } else { "local" };
         let command = format!("    - {component}\n    - --etcd={etcd}\n");
-        let image = format!("    image: registry.k8s.io/{component}:{}\n", self.kubeadm_version());
-        let text = format!("spec:\n  containers:\n  - command:\n{command}{image}status: {{}}\n");
-        self.leave_private(&format!("/etc/kubernetes/manifests/{component}.yaml"), &text);
+        format!(
+            "spec:\n  containers:\n  - command:\n{command}    image: registry.k8s.io/{component}:{tag}\nstatus: {{}}\n"
+        )
     }
 
     /// The pairs that kubeadm issues. With an external etcd that for its clients is given.

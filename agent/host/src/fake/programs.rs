@@ -190,6 +190,7 @@ impl Fake {
                 }
             }
             "reload" => self.reload_unit(&unit)?,
+            "reset-failed" => {}
             "daemon-reload" => self.reload(),
             // It takes a moment, and the test boots the machine.
             "reboot" => {}
@@ -331,6 +332,7 @@ impl Fake {
         }
         match command.program.as_str() {
             "kubeadm" => self.kubeadm_command(&command.args, half),
+            "env" => self.dry_run(&command.args),
             "systemctl" => self.systemctl(&command.args),
             "ctr" => self.ctr(&command.args),
             // The program runs in the background, and has not ended when this returns.

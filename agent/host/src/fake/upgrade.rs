@@ -6,12 +6,12 @@ use super::Fake;
 use super::cluster::{Answer, Refusal, metadata, patch};
 use crate::Host;
 use crate::kube::Request;
+use model::role::components::etcd_minor;
 
 const STAGED: &str = "/var/lib/kindling/slot";
 /// The file in which the fake host stores the image version that the boot loader will start at the next boot.
 const ARMED: &str = "/boot/armed";
 const API_SERVER: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
-const ETCD: &str = "/etc/kubernetes/manifests/etcd.yaml";
 
 impl Fake {
     pub(super) fn upgrade(&self, request: &Request<'_>) -> Answer {
@@ -59,7 +59,33 @@ impl Fake {
         Ok(String::new())
     }
 
-    fn upgrade_kubeadm(&self, applies: bool, half: bool) -> Result<String, String> {
+    /// Simulates `env KUBEADM_INIT_DRYRUN_DIR=DIRECTORY kubeadm init phase PHASE ... --dry-run --config=FILE`.
+    pub(super) fn dry_run(&self, args: &[String]) -> Result<String, String> {
+        let value =
+            |prefix| args.iter().find_map(|it| it.strip_prefix(prefix)).ok_or("not a dry run of kubeadm");
+        let (directory, config) =
+            (value("KUBEADM_INIT_DRYRUN_DIR=")?, self.text(value("--config=")?).unwrap_or_default());
+        let version =
+            config.lines().find_map(|it| it.strip_prefix("kubernetesVersion: ")).unwrap_or_default();
+        let put = |name: &str, text: &str| self.put(&format!("{directory}/{name}"), text);
+        let manifest = |name: &str, tag: &str| put(&format!("{name}.yaml"), &self.component(name, tag));
+        match args[4].as_str() {
+            "kubelet-start" => {
+                put("config.yaml", "kind: KubeletConfiguration\n");
+                put(
+                    "kubeadm-flags.env",
+                    &format!("KUBELET_KUBEADM_ARGS=\"--of={}\"\n", self.kubeadm_version()),
+                );
+            }
+            "etcd" => manifest("etcd", &format!("3.{}.0-0", etcd_minor(self.kubeadm_version()))),
+            _ => ["kube-apiserver", "kube-controller-manager", "kube-scheduler"]
+                .into_iter()
+                .for_each(|name| manifest(name, version.trim_matches('"'))),
+        }
+        Ok(String::new())
+    }
+
+    pub(super) fn upgrade_kubeadm(&self, applies: bool, half: bool) -> Result<String, String> {
         // An injected failure applies to one run only.
         if let Some(message) = self.kubeadm_fails.borrow_mut().remove("upgrade") {
             return Err(message);
@@ -77,16 +103,6 @@ impl Fake {
         }
         if applies {
             self.cluster.borrow_mut().kubernetes = Some("v1.37.2".parse().expect("v1.37.2 should parse"));
-        }
-        if is_control_plane {
-            for (path, name, tag) in [(API_SERVER, "kube-apiserver", "v1.37.2"), (ETCD, "etcd", "3.7.0-0")] {
-                let text = self.text(path).unwrap_or_default();
-                let old = text.lines().find(|line| line.contains("image: ")).unwrap_or_default();
-                self.leave_private(
-                    path,
-                    &text.replace(old, &format!("    image: registry.k8s.io/{name}:{tag}")),
-                );
-            }
         }
         Ok(String::new())
     }

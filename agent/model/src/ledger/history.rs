@@ -92,21 +92,21 @@ impl Entry {
     }
 
     pub fn of_rollout(plan: &Plan, mut origin: Origin, state: State) -> Self {
-        let kind = match plan.work {
-            Work::Upgrade if plan.is_rollback => Kind::Rollback,
-            Work::Upgrade | Work::Stage => Kind::Upgrade,
-            Work::Apply if plan.rotation.is_some() => Kind::Rotation,
-            Work::Apply => Kind::Apply,
-            Work::Reboot => Kind::Reboot,
+        let (kind, extent) = match plan.work {
+            Work::Upgrade(_) => (Kind::Upgrade, ""),
+            Work::Rollback(_) => (Kind::Rollback, ""),
+            Work::Stage(_) => (Kind::Upgrade, " (staged only)"),
+            Work::Apply(_) if plan.rotation().is_some() => (Kind::Rotation, ""),
+            Work::Apply(_) => (Kind::Apply, ""),
+            Work::Reboot(_) => (Kind::Reboot, ""),
         };
         let outcome = state.into();
-        if plan.work.has_image() {
-            let extent = if plan.work == Work::Stage { " (staged only)" } else { "" };
-            origin.changes = vec![format!("image {}{extent}", plan.image)];
+        if let Some(image) = plan.image() {
+            origin.changes = vec![format!("image {image}{extent}")];
         }
-        let edited = plan.targets.iter().filter(|(_, target)| !target.edit.is_empty());
+        let edited = plan.targets().iter().filter(|(_, target)| !target.edit.is_empty());
         let edits = edited.map(|(name, target)| (name.clone(), target.edit.clone())).collect();
-        let follow_up = plan.follow_up.clone().unwrap_or_default();
+        let follow_up = plan.apply().and_then(|it| it.follow_up.clone()).unwrap_or_default();
         Self { outcome, generation: None, details: Details { kind, origin, edits, follow_up } }
     }
 }

@@ -42,9 +42,6 @@ pub const ETCD_CONFIG: &str = "/run/kindling/kubeadm-etcd.yaml";
 pub const CERTS_CONFIG: &str = "/run/kindling/kubeadm-certs.yaml";
 /// kubeadm's configuration for an upgrade.
 pub const UPGRADE_CONFIG: &str = "/run/kindling/kubeadm-upgrade.yaml";
-/// The kubeconfig, and the systemd drop-in that selects it, with which a kubelet bypasses its own API server.
-pub const KUBELET_REDIRECT_CONF: &str = "/run/kindling/kubelet-redirect.conf";
-pub const KUBELET_REDIRECT_DROP_IN: &str = "/run/systemd/system/kubelet.service.d/90-kindling-redirect.conf";
 /// The empty home directory with which gpg verifies an update's signature.
 pub const GPG_HOME: &str = "/run/kindling/gpg";
 /// Names of archives whose import was begun since the machine started, a line each.
@@ -179,12 +176,16 @@ pub const UPLOADED_UPDATE: &str = "/var/lib/kindling/uploaded-update";
 pub const UNPACKED: &str = "/var/lib/kindling/update";
 /// The kernel of an image that is in the other slot and is not booted yet (`kindling-slot stage`).
 pub const STAGED: &str = "/var/lib/kindling/slot";
-/// A mark that the kubeadm of another version changes this control plane.
+/// A marker file that exists while `kubeadm upgrade` changes this node. It contains the subcommand.
 pub const UPGRADING: &str = "/var/lib/kindling/upgrading";
-/// The control plane's manifests from before that.
+/// The manifests that release 0.5.0 has saved before an upgrade. A reset removes them.
 pub const MANIFESTS_KEPT: &str = "/var/lib/kindling/manifests";
-/// A marker file that exists if the node's settings have changed since the backup in [`MANIFESTS_KEPT`].
-pub const MANIFESTS_OUTDATED: &str = "/var/lib/kindling/manifests/outdated";
+/// A marker file that exists once the agent has looked for missed changes in this boot.
+pub const PAST_BOOT: &str = "/run/kindling/past-boot";
+/// Whether anything has ever answered an ARP probe for this node's own address.
+pub const ADDRESS_PROBE: &str = "/var/lib/kindling/address-probe";
+/// The two images between which this control plane node changes its Kubernetes version.
+pub const VERSION_SWITCH: &str = "/var/lib/kindling/version-switch.json";
 /// The upgrade for which this machine was started with another image, so that it knows when it was left again.
 pub const UPGRADE_BOOTED: &str = "/var/lib/kindling/upgrade-booted";
 /// The pod templates of CoreDNS and kube-proxy, saved while kubeadm replaces both.

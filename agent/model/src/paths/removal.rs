@@ -84,6 +84,8 @@ impl Removal {
                 ETCD_BEFORE_REJOIN,
                 UPGRADING,
                 MANIFESTS_KEPT,
+                VERSION_SWITCH,
+                ADDRESS_PROBE,
                 SLOT_KEPT,
                 ADDON_SETTINGS,
                 UPGRADE_BOOTED,
@@ -116,9 +118,7 @@ impl Removal {
             ],
             Self::ResetOfRegistries => &[CONTAINERD_REGISTRIES, DOCKER_REGISTRIES, CRIO_REGISTRIES],
             Self::ResetAtLast => &[ROLE_FILE],
-            Self::Boot => {
-                &[LOCK, RUN_FOLDER, IMPORT_BEGUN, HAPROXY_SOCKET, OTHER_SLOTS_ETCD, KUBELET_REDIRECT_DROP_IN]
-            }
+            Self::Boot => &[LOCK, RUN_FOLDER, IMPORT_BEGUN, HAPROXY_SOCKET, OTHER_SLOTS_ETCD],
             Self::Nothing => &[
                 HOSTNAME,
                 LOCALTIME,

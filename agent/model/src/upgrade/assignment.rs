@@ -14,8 +14,8 @@ pub enum Task {
     Stage,
     /// Upgrade the node's etcd member to the patch version in [`super::Update::etcd`].
     Etcd,
-    /// Upgrade the node's control plane components with the new kubeadm, before the node reboots into the new image. In
-    /// a rollback, revert kubeadm's changes instead.
+    /// Run `kubeadm upgrade`, after all control plane nodes have rebooted into the new image. In a rollback, revert
+    /// kubeadm's changes before the first reboot.
     Kubeadm,
     /// Wait until the coordinator has evicted the node's pods.
     Drain,
@@ -28,13 +28,6 @@ pub enum Task {
     Apply,
     /// Keep the new configuration. Without this task, the node reverts the configuration.
     Confirm,
-}
-
-impl Task {
-    /// Whether the node's API server and etcd member are unavailable during this task.
-    pub fn stops_servers(self) -> bool {
-        matches!(self, Self::Etcd | Self::Kubeadm | Self::Boot | Self::Revert)
-    }
 }
 
 /// What worked on a node before its drain. The same must work after the node has rebooted into the new image.

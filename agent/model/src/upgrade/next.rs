@@ -1,6 +1,6 @@
 //! Decides the upgrade coordinator's next actions from the state stored in the cluster.
 
-use super::{DesiredState, Done, NodeStatus, Plan, Task, UpgradeSpec, Work};
+use super::{DesiredState, Done, Kind, NodeStatus, Plan, Task, UpgradeSpec};
 use crate::role::types::RoleName;
 
 /// The timeout for one upgrade task on one node. If the timeout expires, the upgrade stops.
@@ -96,22 +96,24 @@ pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &st
         return critical
             .map_or(Next::Done, |(name, why)| Next::Stopped(format!("{name}: cannot roll back: {why}")));
     }
-    let is_staged = |member: &&NodeStatus| member.done(plan) >= Done::Staged;
-    if plan.is_rollback {
+    let is_staged = |member: &&NodeStatus| member.is_staged(plan);
+    if plan.is_rollback() {
         // A rollback downloads nothing, and does not wait for all workers to confirm their previous image.
         if !behind.iter().filter(|member| member.role != RoleName::Worker).all(is_staged) {
             return Next::Actions(actions);
         }
         behind.retain(is_staged);
-    } else if plan.work.has_image() && !behind.iter().all(is_staged) {
+    } else if plan.update().is_some() && !behind.iter().all(is_staged) {
         // Stage the image on all nodes before upgrading any, because some node may lack the disk space.
         actions.extend(staging_actions(plan, &behind, at_work));
         return Next::Actions(actions);
     }
-    if !plan.is_open(now) || plan.work == Work::Stage {
+    if !plan.is_open(now) || plan.kind() == Kind::Stage {
         return Next::Actions(actions);
     }
-    if plan.concurrent && !behind.iter().any(|member| member.has_failed_before(plan)) {
+    if plan.apply().is_some_and(|it| it.concurrent)
+        && !behind.iter().any(|member| member.has_failed_before(plan))
+    {
         let waiting = behind.iter().filter(|member| member.assignment.is_none());
         actions.extend(waiting.map(|member| Action::Assign(member.name.clone(), Task::Apply)));
     } else if let Some((name, task)) = next_serial_task(plan, members, coordinator) {
@@ -146,7 +148,7 @@ pub fn next(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], coordinator: &st
 pub fn left_behind(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], now: u64) -> Vec<(String, String)> {
     let plan = &upgrade_spec.plan;
     let is_unconfirmed = |member: &&NodeStatus| {
-        plan.is_rollback
+        plan.is_rollback()
             && member.assignment.is_none()
             && member.done(plan) < Done::Staged
             && !member.is_upgraded(plan)
@@ -172,7 +174,7 @@ pub fn before_stop(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], now: u64)
         let action = match member.assignment(plan).map(|assignment| assignment.task) {
             None | Some(Task::Stage) => continue,
             // The node has its previous configuration again, so it need not stay cordoned.
-            Some(_) if plan.work == Work::Apply && member.failed(upgrade_spec).is_some() => {
+            Some(_) if plan.kind() == Kind::Apply && member.failed(upgrade_spec).is_some() => {
                 Some(Action::Complete(member.name.clone()))
             }
             Some(_) if member.fault(upgrade_spec, now).is_some() => continue,
@@ -194,7 +196,7 @@ pub fn before_stop(upgrade_spec: &UpgradeSpec, members: &[NodeStatus], now: u64)
 fn staging_actions(plan: &Plan, behind: &[&NodeStatus], at_work: usize) -> Vec<Action> {
     // Skip hosts that have not reported yet: they would not receive the assignment either.
     let waiting = behind.iter().filter(|member| {
-        member.done(plan) < Done::Staged && member.assignment(plan).is_none() && member.image.is_some()
+        !member.is_staged(plan) && member.assignment(plan).is_none() && member.image.is_some()
     });
     let (mut needed, others): (Vec<&NodeStatus>, Vec<&NodeStatus>) =
         waiting.copied().partition(|it| it.role != RoleName::Worker);
@@ -216,7 +218,7 @@ fn staging_actions(plan: &Plan, behind: &[&NodeStatus], at_work: usize) -> Vec<A
 fn next_serial_task<'a>(plan: &Plan, members: &'a [NodeStatus], coordinator: &str) -> Option<(String, Task)> {
     let with = |role: RoleName| members.iter().filter(move |member| member.role == role);
     // Roll back a failing node first: the rollback may repair it, and the other nodes cannot restart without it.
-    let can_wait = |member: &NodeStatus| !plan.is_rollback || (member.ready && !member.has_failing_server);
+    let can_wait = |member: &NodeStatus| !plan.is_rollback() || (member.ready && !member.has_failing_server);
     // Upgrade the VIP owner last, so that a faulty image shows up first on a standby load balancer.
     let mut balancers: Vec<&NodeStatus> = with(RoleName::LoadBalancer).collect();
     balancers.sort_by_key(|member| (can_wait(member), !member.has_failed_before(plan), member.has_vip));
@@ -224,8 +226,6 @@ fn next_serial_task<'a>(plan: &Plan, members: &'a [NodeStatus], coordinator: &st
     planes.sort_by_key(|member| {
         (can_wait(member), !member.has_failed_before(plan), member.name == coordinator)
     });
-    let plane =
-        |task, is_behind: &dyn Fn(&NodeStatus) -> bool| Some((*planes.iter().find(|m| is_behind(m))?, task));
     let boot =
         |those: &[&'a NodeStatus]| Some((*those.iter().find(|m| !m.has_changed(plan))?, plan.main_task()));
     let mut external: Vec<&NodeStatus> = with(RoleName::Etcd).collect();
@@ -233,12 +233,12 @@ fn next_serial_task<'a>(plan: &Plan, members: &'a [NodeStatus], coordinator: &st
     let etcd_hosts = if external.is_empty() { &planes } else { &external };
     let unpatched = etcd_hosts
         .iter()
-        .find(|m| plan.etcd.is_some() && !m.runs_target_image(plan) && m.done(plan) < Done::Etcd);
+        .find(|m| plan.etcd_patch().is_some() && !m.runs_target_image(plan) && m.done(plan) < Done::Etcd);
     let next = boot(&balancers).or(unpatched.map(|member| (*member, Task::Etcd))).or_else(|| boot(&external));
-    // Version skew policy: a kubelet must not be newer than any API server that it connects to.
-    let next = next.or_else(|| plane(Task::Kubeadm, &|m| plan.changes_kubernetes() && !m.has_new_api(plan)));
-    let next =
-        next.or_else(|| planes.iter().find(|m| !m.has_changed(plan)).map(|m| (*m, plan.first_task(&m.name))));
+    let kubeadm = planes.iter().find(|m| !m.has_run_kubeadm(plan)).map(|m| (*m, Task::Kubeadm));
+    let change = planes.iter().find(|m| !m.has_changed(plan)).map(|m| (*m, plan.first_task(&m.name)));
+    // An upgrade changes the cluster's objects after the control plane nodes, and a rollback before them.
+    let next = next.or(if plan.is_rollback() { kubeadm.or(change) } else { change.or(kubeadm) });
     next.map(|(member, task)| (member.name.clone(), task))
 }
 
@@ -261,8 +261,8 @@ impl NodeStatus {
         let has_ended = self.report.as_ref().is_some_and(|report| {
             report.plan == plan.id || (report.attempt == assignment.attempt && report.failed.is_some())
         });
-        plan.is_rollback
-            && assignment.task.stops_servers()
+        plan.is_rollback()
+            && matches!(assignment.task, Task::Etcd | Task::Kubeadm | Task::Boot | Task::Revert)
             && !has_ended
             && now.saturating_sub(upgrade_spec.since) <= INTERRUPTED_TASK_SECS
     }
@@ -287,7 +287,7 @@ impl NodeStatus {
             // node must report unprompted, because its image version is still unknown.
             None => {
                 let is_silent =
-                    plan.work.has_image() && self.done(plan) < Done::Staged && self.image.is_none();
+                    plan.image().is_some() && self.done(plan) < Done::Staged && self.image.is_none();
                 is_silent.then_some(self.since.max(upgrade_spec.since))
             }
         };
@@ -307,7 +307,7 @@ fn action_for_assignment(upgrade_spec: &UpgradeSpec, member: &NodeStatus, now: u
     let is_cancelled = upgrade_spec.desired_state == DesiredState::Abort
         && (matches!(assignment.task, Task::Stage | Task::Drain)
             || is_resumed
-            || (plan.work == Work::Reboot && member.has_changed(plan))
+            || (plan.kind() == Kind::Reboot && member.has_changed(plan))
             || member.fault(upgrade_spec, now).is_some()
             || (!member.ready && now.saturating_sub(assignment.since) > INTERRUPTED_TASK_SECS));
     let has_rebooted = member.runs_target_image(plan) && member.ready;
@@ -318,13 +318,15 @@ fn action_for_assignment(upgrade_spec: &UpgradeSpec, member: &NodeStatus, now: u
             return may_start.then(|| Action::Retry(name()));
         }
         Task::Drain if member.runs_target_image(plan) => true,
+        // The node has fallen back to its previous image, so it must reboot first.
+        Task::Kubeadm if !plan.is_rollback() && !member.runs_target_image(plan) => true,
         _ if is_resumed => return Some(Action::Renew(name())),
         Task::Drain => return Some(Action::Drain(name())),
         // Staging does not disrupt the node, so its readiness is irrelevant.
         Task::Stage => member.done(plan) >= Done::Staged,
         Task::Etcd => member.done(plan) >= Done::Etcd && member.ready,
         // In a rollback, the node may have a fault that only its reboot can repair.
-        Task::Kubeadm => member.has_new_api(plan) && (member.ready || plan.is_rollback),
+        Task::Kubeadm => member.has_run_kubeadm(plan) && (member.ready || plan.is_rollback()),
         Task::Boot if has_rebooted && (assignment.baseline.is_some() || member.awaits_verdict(plan)) => {
             return Some(Action::Verify(name()));
         }

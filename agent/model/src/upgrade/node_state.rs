@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::{Done, NodeStatus, Plan, Task, UpgradeSpec, Work};
+use super::{Done, Kind, NodeStatus, Plan, Task, UpgradeSpec};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -13,6 +13,7 @@ pub enum NodeState {
     Downloading,
     Staged,
     UpgradingEtcd,
+    WaitingForKubeadm,
     UpgradingControlPlane,
     RollingBackControlPlane,
     WaitingToDrain,
@@ -47,14 +48,14 @@ impl NodeStatus {
         if self.failed(upgrade_spec).is_some() {
             return NodeState::Failed;
         }
-        if !plan.work.is_upgrade() {
+        if !plan.changes_image() {
             return self.state_in_other_work(plan);
         }
         let has_baseline = self.assignment(plan).is_some_and(|assignment| assignment.baseline.is_some());
         match (self.assignment(plan).map(|assignment| assignment.task), self.done(plan)) {
             (Some(Task::Stage), _) => NodeState::Downloading,
             (Some(Task::Etcd), _) => NodeState::UpgradingEtcd,
-            (Some(Task::Kubeadm), _) if plan.downgrades_kubernetes() => NodeState::RollingBackControlPlane,
+            (Some(Task::Kubeadm), _) if plan.is_rollback() => NodeState::RollingBackControlPlane,
             (Some(Task::Kubeadm), _) => NodeState::UpgradingControlPlane,
             (Some(Task::Drain), _) => NodeState::Draining,
             (Some(Task::Revert), _) => NodeState::Reverting,
@@ -68,11 +69,16 @@ impl NodeStatus {
             }
             (Some(Task::Boot | Task::Apply | Task::Confirm), _) => NodeState::Rebooting,
             (None, _) if self.is_upgraded(plan) => NodeState::Upgraded,
+            // The node has joined with the new version.
+            (None, _) if self.runs_target_image(plan) && self.since > upgrade_spec.since => {
+                NodeState::Upgraded
+            }
+            (None, _) if self.runs_target_image(plan) && !plan.is_rollback() => NodeState::WaitingForKubeadm,
             (None, Done::Nothing) if !self.role.runs_kubelet() && self.image.is_none() => {
                 NodeState::WaitingForAgent
             }
-            (None, Done::Nothing) if plan.is_rollback && !self.ready => NodeState::NotResponding,
-            (None, Done::Nothing) if plan.is_rollback => NodeState::CheckingPreviousImage,
+            (None, Done::Nothing) if plan.is_rollback() && !self.ready => NodeState::NotResponding,
+            (None, Done::Nothing) if plan.is_rollback() => NodeState::CheckingPreviousImage,
             (None, Done::Nothing) => NodeState::WaitingToDownload,
             (None, Done::Staged | Done::Etcd) => NodeState::Staged,
             (None, Done::Kubeadm | Done::Applied | Done::Confirmed) => NodeState::WaitingToDrain,
@@ -96,22 +102,20 @@ impl NodeStatus {
 
     /// Describes the node's current upgrade state for the operator.
     pub fn state(&self, upgrade_spec: &UpgradeSpec) -> String {
-        let Plan { is_rollback, work, .. } = upgrade_spec.plan;
+        let (is_rollback, work) = (upgrade_spec.plan.is_rollback(), upgrade_spec.plan.kind());
         let text = match self.node_state(upgrade_spec) {
-            NodeState::Rebooting if work == Work::Apply => "rebooting with the new configuration",
-            NodeState::Rebooting if work == Work::Reboot => "rebooting",
-            NodeState::CheckingHealth if !work.is_upgrade() => "waiting for the health checks",
-            NodeState::Reverting if !work.is_upgrade() => "failed the health checks, reverting the change",
+            NodeState::Rebooting if work == Kind::Apply => "rebooting with the new configuration",
+            NodeState::Rebooting if work == Kind::Reboot => "rebooting",
+            NodeState::CheckingHealth if work != Kind::Upgrade => "waiting for the health checks",
+            NodeState::Reverting if work != Kind::Upgrade => "failed the health checks, reverting the change",
             NodeState::Waiting => "waiting",
             NodeState::Applying => "applying the new configuration",
             NodeState::Confirming => "healthy, committing the change",
-            NodeState::Done if work == Work::Stage => "image staged",
+            NodeState::Done if work == Kind::Stage => "image staged",
             NodeState::Done => "done",
             NodeState::Unchanged => "no change",
             NodeState::Staged if is_rollback => "waiting to be rolled back",
-            NodeState::WaitingToDrain if is_rollback => {
-                "control plane rolled back, waiting to drain and reboot"
-            }
+            NodeState::WaitingToDrain if is_rollback => "waiting to drain and reboot",
             NodeState::Rebooting if is_rollback => "rebooting into the previous image",
             NodeState::RetryingReboot if is_rollback => "retrying the reboot into the previous image",
             NodeState::WaitingForReady if is_rollback => "running the previous image, not Ready yet",
@@ -122,7 +126,8 @@ impl NodeStatus {
             NodeState::Downloading => "downloading the image",
             NodeState::Staged => "image staged, waiting to be upgraded",
             NodeState::UpgradingEtcd => "upgrading etcd to a newer patch version",
-            NodeState::UpgradingControlPlane => "upgrading the control plane with kubeadm",
+            NodeState::WaitingForKubeadm => "running the new image, waiting to run kubeadm",
+            NodeState::UpgradingControlPlane => "running kubeadm upgrade",
             NodeState::RollingBackControlPlane => "rolling back the control plane to the previous version",
             NodeState::WaitingToDrain => "control plane upgraded, waiting to drain and reboot",
             NodeState::Draining => "draining",

@@ -52,15 +52,24 @@ impl NodeStatus {
 
     /// Whether the node has finished the plan's main task. For an upgrade, the node then runs the target image.
     pub fn has_changed(&self, plan: &Plan) -> bool {
-        match plan.work {
-            Work::Upgrade => self.runs_target_image(plan),
-            work => !plan.includes(&self.name) || self.done(plan) >= work.last_step(),
-        }
+        let last_step = match plan.work {
+            Work::Upgrade(_) | Work::Rollback(_) => return self.runs_target_image(plan),
+            Work::Stage(_) => Done::Staged,
+            Work::Apply(_) => Done::Confirmed,
+            Work::Reboot(_) => Done::Applied,
+        };
+        !plan.includes(&self.name) || self.done(plan) >= last_step
+    }
+
+    /// Whether the node has the plan's image. In a rollback, each node must report that.
+    pub fn is_staged(&self, plan: &Plan) -> bool {
+        self.done(plan) >= Done::Staged
+            || (matches!(plan.work, Work::Upgrade(_)) && self.runs_target_image(plan))
     }
 
     /// Whether the node runs the upgrade plan's target image.
     pub fn runs_target_image(&self, plan: &Plan) -> bool {
-        self.image.as_ref() == Some(&plan.image)
+        self.image.is_some() && self.image.as_deref() == plan.image()
     }
 
     /// Returns the last step of the upgrade plan that the node has completed.
@@ -99,7 +108,7 @@ impl NodeStatus {
 
     /// Whether the node failed its health checks after the upgrade, and runs its previous image again.
     pub fn is_reverted(&self, plan: &Plan) -> bool {
-        plan.work.is_upgrade()
+        plan.changes_image()
             && self.assignment(plan).is_some_and(|it| it.task == Task::Revert)
             && !self.runs_target_image(plan)
     }
@@ -113,20 +122,14 @@ impl NodeStatus {
         self.role == RoleName::ControlPlane && self.assignment(plan).is_some_and(stops)
     }
 
-    /// Whether the node's API server runs the target Kubernetes version. Always true for a node without an API server.
-    ///
-    /// In a downgrade, the running image proves nothing: kubeadm may have upgraded the API server of a node that never
-    /// left the old image.
-    pub fn has_new_api(&self, plan: &Plan) -> bool {
-        self.role != RoleName::ControlPlane
-            || !plan.work.is_upgrade()
-            || self.done(plan) >= Done::Kubeadm
-            || (self.runs_target_image(plan) && !plan.downgrades_kubernetes())
+    /// Whether the node has completed [`Task::Kubeadm`], or does not need it.
+    pub fn has_run_kubeadm(&self, plan: &Plan) -> bool {
+        self.role != RoleName::ControlPlane || !plan.changes_kubernetes() || self.done(plan) >= Done::Kubeadm
     }
 
     /// Whether the plan has nothing left to change on the node.
     pub fn is_upgraded(&self, plan: &Plan) -> bool {
-        self.has_changed(plan) && self.has_new_api(plan)
+        self.has_changed(plan) && self.has_run_kubeadm(plan)
     }
 
     /// Returns the node's last progress report if the report belongs to `plan`. The report may be from an earlier

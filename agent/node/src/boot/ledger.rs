@@ -8,12 +8,14 @@ use crate::system::config::rejected;
 use crate::system::facts::Facts;
 use crate::system::ledger::revoked;
 use crate::system::reconcile::{Cause, reconcile};
-use crate::system::{identity, status_record};
+use crate::system::{files, identity, status_record};
 use host::Host;
 use host::api::admin_client::AdminClient;
 use host::api::revocations;
 use host::error::StepError;
 use host::role_file::load_here;
+use model::file_spec::FileSpec;
+use model::paths::PAST_BOOT;
 use model::role::{NodeSpec, emulated};
 
 pub const CATCH_UP: &str = "catch-up";
@@ -21,9 +23,15 @@ pub const CATCH_UP: &str = "catch-up";
 pub(super) fn catch_up(boot: &mut Boot<'_>) -> PhaseResult {
     if boot.uses_seed() && identity::check(boot.host, boot.spec()).is_ok() {
         let spec = emulated::suit(boot.spec().clone(), boot.facts().emulated);
-        boot.caught_up = adopt(boot.host, &spec, boot.facts())?;
+        let result = adopt(boot.host, &spec, boot.facts());
+        mark_past_boot(boot.host)?;
+        boot.caught_up = result?;
     }
     Ok(Next::Continue)
+}
+
+fn mark_past_boot(host: &dyn Host) -> Result<(), StepError> {
+    files::write(host, &FileSpec::public(PAST_BOOT, "")).map(drop)
 }
 
 fn adopt(host: &dyn Host, spec: &NodeSpec, facts: &Facts) -> Result<CaughtUp, StepError> {
@@ -36,7 +44,7 @@ fn adopt(host: &dyn Host, spec: &NodeSpec, facts: &Facts) -> Result<CaughtUp, St
 /// Repeats the phase [`CATCH_UP`] on a running node, and records or clears its warning. The caller must hold the node
 /// lock.
 pub fn catch_up_again(host: &dyn Host, spec: &NodeSpec, facts: &Facts) -> Result<CaughtUp, StepError> {
-    let result = adopt(host, spec, facts);
+    let result = mark_past_boot(host).and_then(|()| adopt(host, spec, facts));
     let warning =
         result.as_ref().err().map(|error| report::masked(host, Some(spec), CATCH_UP, error.clone()));
     warn("update the status record", status_record::set_warning(host, CATCH_UP, warning));
@@ -52,14 +60,14 @@ pub(super) fn reload_settings(boot: &mut Boot<'_>) -> PhaseResult {
     Ok(Next::Continue)
 }
 
-pub fn warn(action: &str, result: Result<(), StepError>) {
+fn warn(action: &str, result: Result<(), StepError>) {
     if let Err(error) = result {
         log::warn!("cannot {action}: {error}");
     }
 }
 
 /// Brings the cluster's objects, or this node's list of revoked credentials, in line with the ledger. A failure is only
-/// logged, because the upgrade agent repeats this once a minute.
+/// logged, because a periodic duty repeats this once a minute.
 pub fn update_cluster(host: &dyn Host, spec: &NodeSpec) {
     let Some(role) = spec.control_plane() else {
         return warn("read the revoked credentials", learn_revocations(host, spec));

@@ -27,6 +27,7 @@ pub const PHASES: &[Phase] = &[
     Phase::new("complete-seed", Warn, role_file::complete_seed),
     Phase::new("keep-rotated-keys", Stop, role_file::keep_rotated_keys),
     Phase::new("keep-applied-settings", Stop, role_file::keep_applied_settings),
+    Phase::new("switch-version", Stop, recovery::switch_version),
     Phase::new("role-file", Stop, role_file::load),
     Phase::new("sync-seed", Warn, role_file::sync_seed),
     Phase::new("delay-retry", Warn, recovery::delay_retry),
@@ -42,6 +43,7 @@ pub const PHASES: &[Phase] = &[
     Phase::new("finish-rejoin", Stop, recovery::finish_rejoin),
     // These phases need the network.
     Phase::new("wait-for-dhcp", Warn, network::wait_for_dhcp),
+    Phase::new("check-address", Stop, recovery::check_address),
     Phase::new("gather-facts", Stop, network::gather_facts),
     Phase::new(ledger::CATCH_UP, Warn, ledger::catch_up),
     Phase::new("reload-settings", Stop, ledger::reload_settings),

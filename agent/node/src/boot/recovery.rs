@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use super::context::{Boot, Next, PhaseResult};
 use crate::backup::{fence, rejoin, restore};
-use crate::rollout::node::{fallback, manifests};
+use crate::rollout::node::{fallback, version_switch};
 use crate::system::api::log_wait;
 use crate::system::certificates::renewal;
-use crate::system::status_record;
+use crate::system::{address_conflict, status_record};
 use host::error::StepError;
 use model::status::State;
 
@@ -15,6 +15,11 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(3);
 
 pub(super) fn restore_previous_slot(boot: &mut Boot<'_>) -> PhaseResult {
     fallback::restore_slot(boot.host)?;
+    Ok(Next::Continue)
+}
+
+pub(super) fn switch_version(boot: &mut Boot<'_>) -> PhaseResult {
+    version_switch::finish(boot.host)?;
     Ok(Next::Continue)
 }
 
@@ -33,7 +38,7 @@ pub(super) fn restore_certificates(boot: &mut Boot<'_>) -> PhaseResult {
 }
 
 pub(super) fn restore_manifests(boot: &mut Boot<'_>) -> PhaseResult {
-    manifests::restore_manifests(boot.host)?;
+    version_switch::restore_manifests(boot.host)?;
     Ok(Next::Continue)
 }
 
@@ -49,6 +54,13 @@ pub(super) fn finish_restore(boot: &mut Boot<'_>) -> PhaseResult {
 
 pub(super) fn check_fence(boot: &mut Boot<'_>) -> PhaseResult {
     fence::check(boot.host)?;
+    Ok(Next::Continue)
+}
+
+pub(super) fn check_address(boot: &mut Boot<'_>) -> PhaseResult {
+    if let Some(spec) = &boot.accepted {
+        address_conflict::check(boot.host, spec)?;
+    }
     Ok(Next::Continue)
 }
 

@@ -135,7 +135,7 @@ fn skew_blocker(
     let is_upgrade_pending = upgrade_state.phase != Phase::Done && own.minor <= plan.kubernetes.minor;
     (is_upgrade_pending && own.minor > upgrade_state.kubelets.minor).then(|| {
         Reason::new(
-            format!("an upgrade to {} is in progress; this node will join after all control plane nodes are upgraded", plan.image),
+            format!("an {} is in progress; this node will join after all control plane nodes are upgraded", plan.title()),
             "run `kindling rollout status` on the workstation to check the upgrade's progress. To join without waiting, boot this node with the previous image",
         )
     })

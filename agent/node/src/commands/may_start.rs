@@ -4,10 +4,10 @@
 use std::path::Path;
 
 use crate::backup::fence;
-use crate::rollout::node::etcd_service;
+use crate::rollout::node::{etcd_service, version_switch};
 use crate::system::config::{current_role, spec_of};
 use crate::system::data_disks;
-use crate::system::{dhcp, identity, split_brain, status_record};
+use crate::system::{address_conflict, dhcp, early_connections, identity, split_brain, status_record};
 use host::linux::Linux;
 use host::role_file::load_here;
 use model::error::{CliResult, Exit};
@@ -18,11 +18,13 @@ use model::paths::ROLE_FILE;
 pub fn may_start() -> CliResult {
     let host = Linux::default();
     fence::check(&host)?;
+    version_switch::check_finished(&host)?;
     if let Ok(role) = current_role(&host) {
         // Without its disk, a pod would write to the empty mount point.
         for disk in &role.host.disks {
             data_disks::mount(&host, disk, false)?;
         }
+        spec_of(&host, &role, false).iter().for_each(|spec| early_connections::refuse(&host, spec));
         if role.network.address.is_dhcp() {
             dhcp::update_kubelet_flags(&host, &spec_of(&host, &role, false)?)?;
         }
@@ -34,6 +36,7 @@ pub fn may_start() -> CliResult {
     let Ok((spec, _)) = load_here(Path::new(ROLE_FILE), &host) else { return Ok(Exit::Done) };
     // A seed from another cluster must not keep this node's kubelet or etcd from starting.
     let Ok(spec) = identity::accepted(&host, spec) else { return Ok(Exit::Done) };
+    address_conflict::check(&host, &spec)?;
     match split_brain::check(&host, &spec).and_then(|()| etcd_service::ensure_etcd_version(&host, &spec)) {
         Err(error) if !error.retry => Err(error.into()),
         Err(error) => {

@@ -3,8 +3,9 @@
 pub mod apply;
 pub mod certs;
 pub mod controller;
-mod follow_ledger;
+pub mod duties;
 pub mod import_images;
+mod maintain;
 pub mod may_start;
 pub mod plan;
 pub mod reset;
@@ -15,7 +16,6 @@ pub mod snapshot;
 pub mod status;
 pub mod support;
 pub mod trial;
-pub mod upgrade_agent;
 
 use std::path::Path;
 
@@ -63,10 +63,10 @@ pub enum Command {
     /// Fail if this node must not start its kubelet or etcd member (run by kubelet.service and etcd.service)
     #[command(hide = true)]
     MayStart,
-    /// Perform this node's part of a cluster upgrade (run by kindling-upgrade.service)
-    #[command(hide = true, name = "take-turns")]
-    UpgradeAgent {
-        /// Wait up to a minute for an upgrade to start; ignored on workers
+    /// Perform this node's periodic duties, and its tasks in a rollout (run by kindling-upgrade.service)
+    #[command(hide = true)]
+    Maintain {
+        /// Wait up to a minute for a rollout to start; ignored on workers
         #[arg(long)]
         wait: bool,
     },
@@ -95,9 +95,9 @@ impl Command {
             }
             Self::ImportImages => import_images::import_images(),
             Self::MayStart => may_start::may_start(),
-            Self::UpgradeAgent { wait } => {
+            Self::Maintain { wait } => {
                 let _lines = Lines::new();
-                upgrade_agent::run_upgrade_agent(wait)
+                maintain::run(wait)
             }
             Self::ResumeApiServer => {
                 let _lines = Lines::new();

@@ -12,7 +12,7 @@ use host::api::{lease, setup_record, upgrade};
 use host::error::StepError;
 use model::role::NodeSpec;
 use model::role::manifest::{Manifest, Mode};
-use model::upgrade::{Phase, Work};
+use model::upgrade::Phase;
 
 const LEASE_TIMEOUT_SECS: u64 = 600;
 
@@ -41,5 +41,5 @@ pub fn reconcile(client: &AdminClient<'_>, spec: &NodeSpec, resync: bool) -> Res
 fn is_being_changed(client: &AdminClient<'_>) -> Result<bool, StepError> {
     let rollout = upgrade::read(client).map_err(api_error)?;
     Ok(trial::check_none_open(client.host()).is_err()
-        || rollout.is_some_and(|it| it.phase == Phase::Running && it.upgrade_spec.plan.work == Work::Apply))
+        || rollout.is_some_and(|it| it.phase == Phase::Running && it.upgrade_spec.plan.apply().is_some()))
 }

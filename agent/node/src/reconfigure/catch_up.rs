@@ -1,12 +1,12 @@
 //! Gives a control plane node the applied configuration if its seed is older, or if it has missed a rollout.
 //!
-//! The other control plane nodes already run with that configuration, so the change needs no trial.
+//! The other control plane nodes already run with that configuration, so the change needs no trial. A change that needs a
+//! drain is made only during a boot, when the node's pods have stopped anyway.
 
 use std::path::Path;
 
 use super::compare::{current_settings, plan_change};
 use super::transition::Transition;
-use super::trial::mark_backup_outdated;
 use crate::system::config::applied::{Applied, rescue_time};
 use crate::system::config::{current_role, spec_of, trial};
 use crate::system::facts::Facts;
@@ -21,7 +21,7 @@ use model::config::change::{Class, Comparison};
 use model::config::keys::{self, Settings};
 use model::file_spec::FileSpec;
 use model::ledger::history::Kind;
-use model::paths::{ACCEPTED_ROLE_FILE, API_SERVER_MANIFEST, ROLE_FILE, UPGRADING};
+use model::paths::{ACCEPTED_ROLE_FILE, API_SERVER_MANIFEST, PAST_BOOT, ROLE_FILE, UPGRADING};
 use model::role::{NodeSpec, RoleFile};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -117,6 +117,14 @@ fn change_node(
             "run `kindling render --node NODE`, and boot the node with a new disk and the new seed",
         ));
     }
+    let needs_drain =
+        planned.transition.reboot || planned.comparison.changes.iter().any(|it| it.class >= Class::Drain);
+    if needs_drain && exists(host, PAST_BOOT)? {
+        return Err(StepError::permanent(
+            "the change needs a drain of this node",
+            format!("run `kindling apply` or `kindling reboot {}`; both drain the node first", spec.name),
+        ));
+    }
     // The role files come last, so that an interrupted change is found again.
     let mut transition = planned.transition;
     let mut last = Transition::default();
@@ -130,7 +138,6 @@ fn change_node(
     }
     transition.write_files(host)?;
     last.write_files(host)?;
-    mark_backup_outdated(host)?;
     // The kubelet refuses to start until a node with stale etcd data has rejoined.
     if let Err(error) = transition.start_services(host, transition.reboot) {
         log::warn!("{error}");

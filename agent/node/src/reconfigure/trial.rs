@@ -31,11 +31,7 @@ use model::config::change::{Class, Outage};
 use model::config::trial::INTERRUPTED;
 use model::config::trial::{Phase, Trial};
 use model::config::{FirstVersion, Scope, Staged};
-use model::file_spec::FileSpec;
-use model::paths::{
-    CONFIG_APPLIED, CONFIG_TRIAL, CONFIG_UNDO, CONFIG_VERDICT, ENCRYPTION_CONFIG, MANIFESTS_KEPT,
-    MANIFESTS_OUTDATED, unit,
-};
+use model::paths::{CONFIG_APPLIED, CONFIG_TRIAL, CONFIG_UNDO, CONFIG_VERDICT, ENCRYPTION_CONFIG, unit};
 use model::role::encryption::Encryption;
 use model::role::{Mask, NodeSpec};
 
@@ -97,15 +93,6 @@ pub fn interrupt(host: &dyn Host) -> Result<(), StepError> {
         write_json(host, CONFIG_TRIAL, &trial)?;
     }
     files::remove(host, CONFIG_UNDO)
-}
-
-/// Records that a rollback must not restore the settings in the backup that the last upgrade has made.
-pub(super) fn mark_backup_outdated(host: &dyn Host) -> Result<(), StepError> {
-    let directory = MANIFESTS_KEPT.as_ref();
-    if host.list(directory).map_err(|error| StepError::file("read", directory, &error))?.is_empty() {
-        return Ok(());
-    }
-    files::write(host, &FileSpec::public(MANIFESTS_OUTDATED, "")).map(drop)
 }
 
 fn read_undo(host: &dyn Host) -> Result<Undo, StepError> {
@@ -346,7 +333,6 @@ impl TrialRunner<'_> {
     /// Removes the copies of passwords. A failed configuration stays staged, because the operator may resume the rollout.
     fn clean_up(&self, trial: &Trial) -> Result<(), StepError> {
         if trial.phase == Phase::Committed && trial::staged(self.host, &trial.revision).is_ok() {
-            mark_backup_outdated(self.host)?;
             trial::unstage(self.host, &trial.revision)?;
         }
         files::remove(self.host, CONFIG_UNDO)

@@ -62,22 +62,29 @@ fn read(api: &AdminClient<'_>, spec: &NodeSpec) -> Result<Option<UpgradeState>, 
     if spec.kubernetes().is_some() { read_as_node(api) } else { read_public(api) }
 }
 
-/// Sleeps for `duration`, or until the node API reports that an operator has started a rollout.
-pub fn sleep_until_woken(host: &dyn Host, duration: Duration) {
+/// Sleeps for `duration`, or until the node API reports that an operator has started a rollout. Returns
+/// whether it has.
+pub fn sleep_until_woken(host: &dyn Host, duration: Duration) -> bool {
     let deadline = host.now() + duration;
     while host.now() < deadline {
         if exists(host, ROLLOUT_WAKE).unwrap_or(false) && files::remove(host, ROLLOUT_WAKE).is_ok() {
-            return;
+            return true;
         }
         host.sleep(WAKE_CHECK_INTERVAL);
     }
+    false
 }
 
 /// Waits for an upgrade to start or resume. Returns `false` after [`START_WAIT`], or as soon as a request fails.
 pub fn wait_for_start(host: &dyn Host, spec: &NodeSpec) -> bool {
     let (Ok(api), deadline) = (client(host, spec), host.now() + START_WAIT) else { return false };
+    let mut quick_until = host.now();
     while host.now() < deadline {
-        sleep_until_woken(host, START_POLL_INTERVAL);
+        // A host without a kubelet sees the rollout only when the coordinator has published it.
+        let interval = if host.now() < quick_until { WAKE_CHECK_INTERVAL } else { START_POLL_INTERVAL };
+        if sleep_until_woken(host, interval) {
+            quick_until = host.now() + START_POLL_INTERVAL;
+        }
         match read(&api, spec) {
             Ok(Some(UpgradeState { phase: Phase::Running, .. })) => return true,
             Ok(_) => {}

@@ -6,7 +6,6 @@ use std::time::Duration;
 use super::api::api_error;
 use host::Host;
 use host::api::admin_client::AdminClient;
-use host::api::dns;
 use host::api::dns::{Answers, Spread, spread};
 use host::api::objects::{Pod, Time};
 use host::api::paths::KUBE_SYSTEM;
@@ -20,12 +19,6 @@ use model::role::NodeSpec;
 /// How long to wait for the CoreDNS pods to run on more than one node. A timeout is not an error, because the cluster
 /// also works with all CoreDNS pods on one node.
 const SPREAD_TIMEOUT_SECS: u64 = 120;
-/// How long Kindling keeps updating an annotation on unready CoreDNS pods during a bootstrap.
-///
-/// Each update (a "resync") makes the kubelet try to start the pod again without its usual backoff of 10 to 15 s. If a
-/// pod is still not ready after this time, it has a fault that more attempts cannot fix. A first boot still takes about 12 s
-/// longer if flanneld starts before kube-proxy is ready, or if a kubelet receives pods before it has listed the Services.
-pub const RESYNC_PERIOD: Duration = Duration::from_secs(30);
 /// The maximum interval between two readiness checks of cluster DNS. The interval is short because DNS is the last
 /// thing that a bootstrap waits for, so a late check delays the end of the bootstrap.
 pub const MAX_POLL_INTERVAL: Duration = Duration::from_millis(700);
@@ -44,23 +37,14 @@ pub fn evaluate_spread(client: &AdminClient<'_>) -> Result<(Answers, Spread), Ku
 ///
 /// Every control plane node calls this function after joining, so calls can be concurrent. Concurrent calls cannot
 /// evict all pods: every caller selects the same pod by UID, and evicts it only while all CoreDNS pods are ready.
-pub fn spread_pods(
-    client: &AdminClient<'_>,
-    spec: &NodeSpec,
-    resync: bool,
-    waiting: &mut dyn FnMut(&str),
-) -> String {
+pub fn spread_pods(client: &AdminClient<'_>, spec: &NodeSpec, waiting: &mut dyn FnMut(&str)) -> String {
     let mut moved: Option<String> = None;
     let host = client.host();
-    let resync_until = host.now() + RESYNC_PERIOD;
     let attempt = || {
         let (answers, spread) = match evaluate_spread(client) {
             Ok(found) => found,
             Err(error) => return Attempt::not_yet(error),
         };
-        if resync && host.now() < resync_until {
-            resync_pods(host, client, &answers);
-        }
         if let Some(node) = &moved
             && answers.ready_pods() < answers.wanted()
         {
@@ -101,7 +85,7 @@ pub fn spread_pods(
 /// Spreads the CoreDNS pods across nodes again after a rolling upgrade. The upgrade drains one node at a time, which in
 /// a small cluster leaves all CoreDNS pods on one node.
 pub fn rebalance(spec: &NodeSpec, client: &AdminClient<'_>) {
-    let outcome = spread_pods(client, spec, false, &mut |what| log::info!("waiting: {what}"));
+    let outcome = spread_pods(client, spec, &mut |what| log::info!("waiting: {what}"));
     log::info!("cluster DNS: {outcome}");
 }
 
@@ -126,14 +110,4 @@ pub fn spread_to_new_nodes(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepE
         client.evict(KUBE_SYSTEM, &pod, &uid).map_err(api_error)?;
     }
     Ok(())
-}
-
-pub fn resync_pods(host: &dyn Host, client: &AdminClient<'_>, answers: &Answers) {
-    let nonce = format!("{}-{}", host.hostname(), host.now().as_millis());
-    // A failure is harmless: it only delays the start of CoreDNS.
-    if let Err(error) = dns::resync_unready_pods(client, answers, &nonce) {
-        log::debug!(
-            "cannot annotate the unready CoreDNS pods to trigger a kubelet retry: {error}. Cluster DNS may take longer to start"
-        );
-    }
 }

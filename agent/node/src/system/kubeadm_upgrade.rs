@@ -1,14 +1,12 @@
 //! Runs `kubeadm upgrade`. This is needed during a cluster upgrade, and after restoring an etcd snapshot from an
 //! older Kubernetes version.
 
-use std::ops::ControlFlow;
 use std::time::Duration;
 
 use super::api::api_error;
 use super::facts::Facts;
 use super::kubeadm::environment;
-use super::replacements::{self, Replacements};
-use super::{addon_settings, files, kubeadm, kubeconfig, static_pods};
+use super::{addon_settings, files, kubeadm, kubeconfig};
 use host::api::admin_client::AdminClient;
 use host::api::cluster_configuration::{self, ClusterConfiguration};
 use host::api::kubeadm_addons::KubeadmAddon;
@@ -18,7 +16,6 @@ use model::file_spec::FileSpec;
 use model::paths::UPGRADE_CONFIG;
 use model::render;
 use model::role::NodeSpec;
-use model::role::components::Component;
 use model::role::types::KubernetesVersion;
 
 /// Runs `kubeadm upgrade` on this node.
@@ -46,18 +43,7 @@ impl Upgrade<'_> {
         let command = Command::new(program[0], args.copied())
             .timeout(Duration::from_secs(spec.deadlines.kubeadm.saturating_mul(4)));
         log::info!("running `kubeadm upgrade {}`", what[0]);
-        let mut replacements = Replacements::watch(host, spec);
-        let result = host.run_watched(&command, replacements::POLL_INTERVAL, &mut || {
-            replacements.poll(&|component| {
-                if component == Component::ApiServer.name() {
-                    // The kubelet is terminating the previous API server, and would wait 30 seconds for it.
-                    static_pods::stop_api_server(host);
-                } else if component == Component::Etcd.name() {
-                    static_pods::restart_api_server(host, spec);
-                }
-            });
-            ControlFlow::Continue(())
-        });
+        let result = host.run(&command);
         kubeadm::log_result(host, spec, "upgrade", &command, result)?;
         kubeconfig::copy(host)?;
         files::remove(host, UPGRADE_CONFIG)

@@ -75,20 +75,23 @@ pub fn of_existing_cluster(
     Ok(document_of(serde_json::to_value(pod).expect("the pod should serialize to JSON")))
 }
 
-/// Replaces the image tag in etcd's static pod manifest with `tag`. Returns the etcd version from before the change,
-/// together with the changed manifest.
-pub fn with_etcd(manifest: &str, tag: &str) -> Option<(EtcdVersion, String)> {
+/// Replaces the image tag in a static pod manifest with `tag`. Returns the previous tag and the changed manifest.
+pub fn with_tag(manifest: &str, tag: &str) -> Option<(String, String)> {
     let mut pod: StaticPod = yaml::read(manifest).ok()?;
     let image = pod.spec.containers.first_mut()?.rest.get_mut("image")?;
-    let (name, old) = image.as_str()?.rsplit_once(':')?;
-    let version = EtcdVersion::read(old)?;
+    let (name, old) = image.as_str().filter(|it| !it.contains('@'))?.rsplit_once(':')?;
+    let old = old.to_owned();
     *image = format!("{name}:{tag}").into();
-    Some((version, document_of(serde_json::to_value(pod).expect("the pod should serialize to JSON"))))
+    Some((old, document_of(serde_json::to_value(pod).expect("the pod should serialize to JSON"))))
+}
+
+pub fn tag(manifest: &str) -> Option<String> {
+    with_tag(manifest, "").map(|(tag, _)| tag)
 }
 
 /// Returns the etcd version in the manifest's image tag.
 pub fn etcd_version(manifest: &str) -> Option<EtcdVersion> {
-    with_etcd(manifest, "").map(|(version, _)| version)
+    EtcdVersion::read(&tag(manifest)?)
 }
 
 #[cfg(test)]
@@ -109,13 +112,13 @@ mod tests {
 
     #[test]
     fn only_the_tag_of_the_image_is_changed() {
-        let (version, text) = with_etcd(MANIFEST, "3.8.1-0").expect("the manifest should parse");
-        assert_eq!(version.to_string(), "3.7.0");
+        let (version, text) = with_tag(MANIFEST, "3.8.1-0").expect("the manifest should parse");
+        assert_eq!(version, "3.7.0-0");
         let mut expected: Value = yaml::read(MANIFEST).expect("the manifest should parse");
         expected["spec"]["containers"][0]["image"] = "registry.k8s.io/etcd:3.8.1-0".into();
         assert_eq!(yaml::read(&text), Ok(expected));
         let by_digest = MANIFEST.replace("etcd:3.7.0-0", "etcd@sha256:0123");
-        assert_eq!(with_etcd(&by_digest, "3.8.1-0"), None);
+        assert_eq!(with_tag(&by_digest, "3.8.1-0"), None);
     }
 
     #[test]

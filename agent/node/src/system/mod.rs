@@ -5,6 +5,7 @@
 
 pub mod addon_settings;
 pub mod addons;
+pub mod address_conflict;
 pub mod api;
 pub mod certificates;
 pub mod clock;
@@ -16,6 +17,7 @@ pub mod control_planes;
 pub mod data_disks;
 pub mod dhcp;
 pub mod disk_space;
+pub mod early_connections;
 pub mod encryption;
 pub mod events;
 pub mod facts;
@@ -43,7 +45,6 @@ pub mod query;
 pub mod quorum;
 pub mod reconcile;
 pub mod redact;
-pub mod replacements;
 pub mod runtime;
 pub mod seed_copies;
 pub mod slots;

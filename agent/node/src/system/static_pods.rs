@@ -1,14 +1,11 @@
 //! Lists and stops the containers of the control plane's static pods.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::kubeadm_files::COMPONENTS;
 use host::api::paths::KUBE_SYSTEM;
 use host::error::StepError;
 use host::{Command, Host};
-use model::ports::API_SERVER;
-use model::role::NodeSpec;
 use model::role::components::Component;
 
 /// How long a control plane component may take to exit before it is killed.
@@ -76,33 +73,9 @@ pub fn stop_in_namespace(
     Ok(())
 }
 
-/// Stops the API server after its in-flight requests, without waiting for its watches. A failure is only logged.
-pub fn stop_api_server(host: &dyn Host) {
-    if let Err(error) = stop_component(host, Component::ApiServer.name(), API_GRACE) {
-        log::warn!("{error}");
-    }
-}
-
 /// Returns the command that stops the containers. Each container has `grace_period` to exit before it is killed.
 pub fn stop_containers(containers: &[String], grace_period: Duration) -> Command {
     let timeout = format!("--timeout={}", grace_period.as_secs());
     let stop = ["stop", &timeout].into_iter().chain(containers.iter().map(String::as_str));
     Command::new("crictl", stop).timeout(grace_period * 2)
-}
-
-/// Stops the local API server so that etcd restarts sooner after a change to etcd's manifest. The kubelet then restarts
-/// the API server.
-///
-/// Before the kubelet starts the new etcd pod, the kubelet sends the local API server a request to delete etcd's old
-/// mirror pod. A running API server blocks that request for 30 seconds, because etcd is down. With the API server
-/// stopped, the request fails immediately, and the kubelet starts etcd without that delay.
-pub fn restart_api_server(host: &dyn Host, spec: &NodeSpec) {
-    let address = SocketAddr::from((spec.address(), API_SERVER));
-    // Skip an API server that is already down, because each stop increases the kubelet's restart backoff. A
-    // failed stop only delays the new etcd.
-    if host.accepts(address, Duration::from_secs(1))
-        && let Err(error) = stop_component(host, Component::ApiServer.name(), Duration::from_secs(1))
-    {
-        log::warn!("cannot stop the API server, so etcd may take longer to restart: {error}");
-    }
 }

@@ -19,6 +19,8 @@ pub enum Action {
     EnableAndStart,
     DisableAndStop,
     Mask,
+    /// Also sets the number of automatic restarts to zero.
+    ResetFailed,
 }
 
 impl Action {
@@ -35,6 +37,7 @@ impl Action {
             Self::EnableAndStart => &["enable", "--now"],
             Self::DisableAndStop => &["disable", "--now"],
             Self::Mask => &["mask"],
+            Self::ResetFailed => &["reset-failed"],
         }
     }
 }

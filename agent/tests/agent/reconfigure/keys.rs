@@ -268,7 +268,7 @@ fn manual_edit_is_named_without_its_value_and_added_volumes_stay() {
 fn etcd_keeps_its_version_and_its_initial_members() {
     let Some(node) = Running::new("cp1", "") else { return };
     let (_, patched) =
-        node::system::manifest::with_etcd(&node.host.text(ETCD_MANIFEST).unwrap(), "3.7.77-0").unwrap();
+        node::system::manifest::with_tag(&node.host.text(ETCD_MANIFEST).unwrap(), "3.7.77-0").unwrap();
     node.host.put(ETCD_MANIFEST, &patched);
     node.apply("etcd_args.log-level = 'warn'");
     assert!(

@@ -225,10 +225,26 @@ fn settings_that_a_node_cannot_adopt_are_reported_until_it_can() {
 }
 
 #[test]
+fn missed_change_that_needs_a_drain_waits_for_the_next_boot() {
+    let Some(node) = Running::new("cp1", "") else { return };
+    node.confirm_elsewhere("kubelet.topologyManagerPolicy = 'best-effort'", NodeEdit::default());
+    let has_change = || node.host.text(model::paths::KUBELET_CONFIG).unwrap().contains("best-effort");
+    let error = catch_up_again(&node.host, &node.spec(), &node.facts()).unwrap_err();
+    assert!(error.remedy.contains("kindling reboot cp1"), "{error}");
+    start_agent_told(&node.host);
+    assert!(!has_change() && !node.host.log.borrow().iter().any(|it| it.contains("systemctl reboot")));
+    node.host.boot();
+    assert_eq!(crate::boot::Agent::on(&node.host).run(), model::error::Exit::Running, "it reboots again");
+    assert!(has_change());
+    assert_eq!(catch_up_again(&node.host, &node.spec(), &node.facts()).unwrap(), CaughtUp::Unchanged);
+}
+
+#[test]
 fn failed_reboot_into_the_applied_settings_is_reported() {
     let Some(node) = Running::new("cp1", "") else { return };
     on_vmware(&node.host);
     node.confirm_elsewhere("kubelet.topologyManagerPolicy = 'best-effort'", NodeEdit::default());
+    node.host.boot();
     node.host.hangs.replace(Some("systemctl".into()));
     let (_, console) = start_agent_told(&node.host);
     assert!(shown_failure(&node.host, &console, "reload-settings").cause.contains("systemctl reboot"));
@@ -378,18 +394,22 @@ fn node_refuses_to_drop_the_key_that_the_secrets_are_stored_with() {
 }
 
 #[test]
-fn rollback_restores_the_previous_version_with_the_current_settings() {
-    use node::rollout::node::manifests::{back_up, read_backup, update_backup};
+fn version_switch_renders_the_current_settings_with_the_real_kubeadm() {
+    use node::rollout::node::version_switch;
     let Some(node) = Running::new("cp1", "security.audit_log = true") else { return };
-    let version = node.spec().kubernetes().unwrap().version;
-    back_up(&node.host, version).unwrap();
+    let (host, mut version) = (&node.host, node.spec().kubernetes().unwrap().version);
+    version.patch += 1;
+    host.put("/usr/lib/os-release", "IMAGE_VERSION=previous\n");
+    version_switch::prepare(host, "next", version).unwrap();
     node.apply("security.audit_log = false\napi_server_args.event-ttl = '2h'");
-    update_backup(&node.host, &node.spec()).unwrap();
-    let backup = read_backup(&node.host, "kube-apiserver").unwrap().unwrap();
+    host.put("/usr/lib/os-release", "IMAGE_VERSION=next\n");
+    version_switch::finish(host).unwrap();
+    let manifest = host.text(model::paths::API_SERVER_MANIFEST).unwrap();
     assert!(
-        !backup.contains("audit")
-            && backup.contains("--event-ttl=2h")
-            && backup.contains(&format!(":{version}")),
-        "{backup}"
+        !manifest.contains("audit")
+            && manifest.contains("--event-ttl=2h")
+            && manifest.contains(&format!(":{version}")),
+        "{manifest}"
     );
+    assert!(host.text(model::paths::KUBEADM_FLAGS).unwrap().contains("--node-ip="));
 }

@@ -57,7 +57,7 @@ fn node_imports_only_the_images_of_its_role() {
     ] {
         let host = node(name);
         let mut upgrade_spec = with_archives(&host);
-        upgrade_spec.plan.etcd.take_if(|_| !has_etcd_patch);
+        upgrade_spec.plan.update_mut().unwrap().etcd.take_if(|_| !has_etcd_patch);
         assert_eq!(imported(&host, name, &upgrade_spec), expected, "{name}");
         assert!(host.list(FETCHED.as_ref()).unwrap().is_empty());
     }
@@ -234,7 +234,8 @@ fn failed_staging_of_another_image_discards_the_staged_one() {
     give(&host, Task::Stage);
     follow(&host, "w1", &upgrade_spec());
     assert!(update_files::is_staged(&host, NEW).unwrap());
-    let plan = Plan { id: "b".into(), image: "1.37.2-2".into(), ..upgrade_spec().plan };
+    let mut plan = Plan { id: "b".into(), ..upgrade_spec().plan };
+    plan.update_mut().unwrap().image = "1.37.2-2".into();
     host.free.set(0);
     give_of(&host, "b", Task::Stage);
     follow(&host, "w1", &UpgradeSpec { plan, ..upgrade_spec() });

@@ -1,5 +1,6 @@
 //! What a node does of an upgrade, on a host in memory: also when the power is cut at any instant.
 
+mod control_plane;
 mod downloads;
 mod rollback;
 
@@ -18,7 +19,8 @@ use model::paths::{
 use model::pki::{Leaf, issue};
 use model::status::State;
 use model::upgrade::{
-    Assignment, DesiredState, Machine, NodeStatus, Plan, Report, Source, Task, UpgradeSpec,
+    Assignment, DesiredState, Done, Kind, Machine, NodeStatus, Plan, Report, Rollback, Source, Task, Upgrade,
+    UpgradeSpec, Work,
 };
 use node::rollout::node::NodeUpgrader;
 use node::rollout::node::fallback::restore_slot;
@@ -28,14 +30,37 @@ use crate::boot::reboot_and_recover;
 use crate::support::{facts, machine, run, secrets, spec};
 
 pub const NEW: &str = "1.37.2-1";
+const OLD: &str = "1.36.3-1";
 const URL: &str = "http://images.test/update";
 
 pub fn upgrade_spec() -> UpgradeSpec {
     let version = |text: &str| text.parse().expect("a version");
     let source = Source { url: URL.into(), sums: sha256(list().as_bytes()) };
-    let plan = Plan::new("a", NEW, version("v1.36.3"), version("v1.37.2"), source);
-    let plan = Plan { etcd: Some("3.6.11-0".into()), ..plan };
+    let mut upgrade = Upgrade::new(NEW, source, version("v1.36.3"));
+    upgrade.update.etcd = Some("3.6.11-0".into());
+    let plan = Plan::new("a", version("v1.37.2"), Work::Upgrade(upgrade));
     UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: 0 }
+}
+
+pub fn rollback_to(image: &str, from: &str) -> Work {
+    Work::Rollback(Rollback { image: image.into(), faulty: "faulty".into(), from: from.parse().unwrap() })
+}
+
+/// Makes `image` the running image, as the boot loader does. The agent has not started yet.
+fn select_image(host: &Fake, image: &str) {
+    host.put("/usr/lib/os-release", &format!("IMAGE_VERSION=\"{image}\"\n"));
+    host.kubeadm.set(format!("v{}", &image[..6]).parse().ok());
+    host.boot();
+}
+
+/// Returns a control plane node that has booted the new image, and has not run kubeadm yet.
+fn rebooted_control_plane() -> Fake {
+    let host = node("cp1");
+    give(&host, Task::Boot);
+    assert!(follow(&host, "cp1", &upgrade_spec()));
+    select_image(&host, NEW);
+    reboot_and_recover(&host).unwrap();
+    host
 }
 
 /// Returns a client key of the test cluster whose certificate has this group.
@@ -122,13 +147,16 @@ fn a_node_does_each_part_at_its_turn() {
     assert!(!follow(&host, "cp1", &upgrade_spec));
     assert_eq!(format!("{:?}", report(&host).done), "Etcd");
     assert!(host.text(ETCD_MANIFEST).expect("a manifest").contains("registry.k8s.io/etcd:3.6.11-0"));
-    give(&host, Task::Kubeadm);
-    assert!(!follow(&host, "cp1", &upgrade_spec));
-    assert_eq!(format!("{:?}", report(&host).done), "Kubeadm");
-    assert!(host.armed().is_none() && kubernetes(&host).as_deref() == Some("\"v1.37.2\""));
     give(&host, Task::Boot);
     assert!(follow(&host, "cp1", &upgrade_spec), "it starts again");
-    assert_eq!(host.armed().as_deref(), Some(NEW));
+    assert!(host.armed().as_deref() == Some(NEW) && kubernetes(&host).as_deref() == Some("\"v1.36.3\""));
+    select_image(&host, NEW);
+    reboot_and_recover(&host).unwrap();
+    assert_eq!(kubernetes(&host).as_deref(), Some("\"v1.37.2\""));
+    give(&host, Task::Kubeadm);
+    assert!(!follow(&host, "cp1", &upgrade_spec));
+    assert_eq!(report(&host).done, Done::Kubeadm);
+    assert_eq!(host.cluster.borrow().kubernetes, Some(upgrade_spec.plan.kubernetes));
 }
 
 #[test]
@@ -183,9 +211,9 @@ fn a_machine_without_a_node_takes_its_turn_too() {
 
 #[test]
 fn node_of_any_role_reports_the_faults_that_it_did_not_have_before_its_step() {
-    use model::upgrade::{Check, Target, Work};
+    use model::upgrade::{Check, Target};
     for (name, work) in
-        [("w1", Work::Upgrade), ("w1", Work::Reboot), ("ha1", Work::Upgrade), ("etcd1", Work::Reboot)]
+        [("w1", Kind::Upgrade), ("w1", Kind::Reboot), ("ha1", Kind::Upgrade), ("etcd1", Kind::Reboot)]
     {
         let (host, mut upgrade_spec) = (node(name), upgrade_spec());
         host.real.set(Some(|host, command| {
@@ -202,10 +230,10 @@ fn node_of_any_role_reports_the_faults_that_it_did_not_have_before_its_step() {
                 &String::from_iter(units.iter().map(|it| format!("Id={it}\n{state}\n\n"))),
             );
         };
-        upgrade_spec.plan.work = work;
-        if work == Work::Reboot {
+        if work == Kind::Reboot {
             let target = serde_json::json!({ "class": "reboot", "outage": "none" });
-            upgrade_spec.plan.targets.insert(name.into(), serde_json::from_value::<Target>(target).unwrap());
+            upgrade_spec.plan.work =
+                Work::Reboot([(name.into(), serde_json::from_value::<Target>(target).unwrap())].into());
         }
         // Returns whether the node reboots, and what it reports.
         let poll = || {
@@ -217,10 +245,10 @@ fn node_of_any_role_reports_the_faults_that_it_did_not_have_before_its_step() {
             }
             give(&host, task);
             let reboots = follow(&host, name, &upgrade_spec);
-            (reboots, (work == Work::Upgrade || !reboots).then(|| report(&host).check).flatten())
+            (reboots, (work == Kind::Upgrade || !reboots).then(|| report(&host).check).flatten())
         };
         fail(&["old"]);
-        assert_eq!(poll(), (true, work.is_upgrade().then_some(Check::Pending)), "{name} {work:?}");
+        assert_eq!(poll(), (true, (work == Kind::Upgrade).then_some(Check::Pending)), "{name} {work:?}");
         host.put("/usr/lib/os-release", &format!("IMAGE_VERSION={NEW}\n"));
         host.put("/proc/sys/kernel/random/boot_id", "next");
         fail(&["old", "new"]);
@@ -257,15 +285,15 @@ fn add_file(host: &Fake, upgrade_spec: &mut UpgradeSpec, name: &str, content: &s
     let list = format!("{}{}  {name}\n", host.text(&path).unwrap(), sha256(content.as_bytes()));
     host.put(&path, &list);
     host.put(&format!("/fake/web/{URL}/{name}"), content);
-    upgrade_spec.plan.source.sums = sha256(list.as_bytes());
+    upgrade_spec.plan.update_mut().unwrap().source.sums = sha256(list.as_bytes());
 }
 
-/// Whatever was cut off is done at the next look, and no machine boots the new image before its kubeadm ran.
+/// Whatever was cut off is done at the next look, and no worker boots the new image before its kubeadm ran.
 #[test]
 fn a_power_cut_anywhere_is_gone_over() {
     let upgrade_spec = upgrade_spec();
     for (name, last) in [("cp1", Task::Etcd), ("cp1", Task::Kubeadm), ("w1", Task::Boot)] {
-        let first = node(name);
+        let first = if last == Task::Kubeadm { rebooted_control_plane() } else { node(name) };
         give(&first, last);
         let total = {
             let host = first.clone();
@@ -280,7 +308,7 @@ fn a_power_cut_anywhere_is_gone_over() {
             assert!(host.was_cut(), "{name}: effect {n} of {total}");
             assert!(host.armed().is_none() || kubernetes(&host).as_deref() == Some("\"v1.37.2\""));
             reboot_and_recover(&host).unwrap();
-            if host.armed().is_some() {
+            if name == "w1" && host.armed().is_some() {
                 continue;
             }
             follow(&host, name, &upgrade_spec);
@@ -306,21 +334,21 @@ fn kubeadm_is_retried_only_after_a_failed_health_check_or_a_failed_request() {
     let slow =
         format!("{request}: net/http: request canceled (Client.Timeout exceeded while awaiting headers)");
     let expired = format!("{request}: context deadline exceeded");
-    for (message, version) in [
-        (unwell, "\"v1.37.2\""),
-        (reset, "\"v1.37.2\""),
-        (&format!("{request}: dial tcp 10.0.0.11:6443: connect: connection refused"), "\"v1.37.2\""),
-        (&slow, "\"v1.37.2\""),
-        (&expired, "\"v1.37.2\""),
-        ("error execution phase upload-config: etcdserver: leader changed", "\"v1.37.2\""),
-        ("error execution phase control-plane", "\"v1.36.3\""),
-        ("error execution phase control-plane: context deadline exceeded", "\"v1.36.3\""),
+    for (message, is_retried) in [
+        (unwell, true),
+        (reset, true),
+        (&format!("{request}: dial tcp 10.0.0.11:6443: connect: connection refused"), true),
+        (&slow, true),
+        (&expired, true),
+        ("error execution phase upload-config: etcdserver: leader changed", true),
+        ("error execution phase control-plane", false),
+        ("error execution phase control-plane: context deadline exceeded", false),
     ] {
-        let host = node("cp1");
+        let host = rebooted_control_plane();
         host.kubeadm_fails.borrow_mut().insert("upgrade".into(), format!("error: {message}"));
         give(&host, Task::Kubeadm);
         follow(&host, "cp1", &upgrade_spec());
-        assert_eq!(kubernetes(&host).as_deref(), Some(version), "{:?}", report(&host));
+        assert_eq!(report(&host).done == Done::Kubeadm, is_retried, "{:?}", report(&host));
     }
 }
 
@@ -329,11 +357,8 @@ fn nothing_begins_that_would_fill_the_disk() {
     for (task, free, cause) in
         [(Task::Stage, 12, "for the image"), (Task::Kubeadm, 2, "for kubeadm's backups")]
     {
-        let (host, upgrade_spec) = (node("cp1"), upgrade_spec());
-        if task == Task::Kubeadm {
-            give(&host, Task::Stage);
-            follow(&host, "cp1", &upgrade_spec);
-        }
+        let (host, upgrade_spec) =
+            (if task == Task::Kubeadm { rebooted_control_plane() } else { node("cp1") }, upgrade_spec());
         let state = || (host.text(API_SERVER_MANIFEST), host.list(STAGED.as_ref()).expect("a list"));
         let before = state();
         host.free.set(free << 30);
@@ -410,7 +435,7 @@ fn uploaded_update_is_verified_staged_and_removed() {
         (None, Some("has not been uploaded")),
     ] {
         let (host, mut upgrade_spec) = (node("cp1"), upgrade_spec());
-        upgrade_spec.plan.source.url = format!("file://{directory}");
+        upgrade_spec.plan.update_mut().unwrap().source.url = format!("file://{directory}");
         host.put(&format!("{directory}/SHA256SUMS"), &list());
         kernel.inspect(|text| host.put(&format!("{directory}/kindling_{NEW}.efi"), text));
         give(&host, Task::Stage);

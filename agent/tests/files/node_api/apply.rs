@@ -63,7 +63,7 @@ fn direct_change_is_confirmed_after_a_reboot_has_erased_its_operation() {
 fn cluster_file_is_never_applied_to_the_workstation() {
     let Some(site) = Site::with_nodes(&[]) else { return };
     site.expect("apply", 1, "10.0.0.10:6443 is not responding");
-    site.expect("apply cluster.toml", 78, "kindling apply --cluster cluster.toml");
+    site.expect("apply cluster.toml", 2, "unexpected argument");
     site.expect("apply --cluster --role-file seeds/node1/role.toml", 2, "only on a node");
 }
 

@@ -113,7 +113,7 @@ fn restart_fails_if_the_kubelet_crashes_again_and_a_dry_run_does_not_wait() {
 #[test]
 fn direct_reboot_needs_a_new_boot_and_fails_only_for_what_it_has_caused() {
     let Some(site) = without_kubeconfig() else { return };
-    let reboot = "reboot --direct master1 master2 --no-drain --yes --timeout 1s";
+    let reboot = "reboot --direct master1 master2 --no-drain --yes --health-timeout 1s";
     stage(&site, |_, _, _, _| {});
     site.expect(reboot, 1, "master1: the node has not rebooted");
     stage(&site, |_, reports, status, facts| {

@@ -19,7 +19,7 @@ enum Rival {
 }
 
 fn finished(id: &str, version: &str) -> Value {
-    let plan = Plan::for_work(id, Work::Reboot, "v1.37.2".parse().unwrap(), Default::default());
+    let plan = Plan::new(id, "v1.37.2".parse().unwrap(), Work::Reboot(Default::default()));
     let spec = UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: 0 };
     let mut data = config_map(&spec, &StoredPlan::default()).data;
     data.insert("plan".into(), json!(spec.plan).to_string());

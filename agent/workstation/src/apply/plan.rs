@@ -10,7 +10,7 @@ use crate::client::rollout::refusal::{Reason, Refusal};
 use model::config::change::{Change, Class};
 use model::config::passes::Pass;
 use model::error::CliError;
-use model::upgrade::{EXTENDED_WORK_PLAN_VERSION, FollowUp, Plan, Target, Work};
+use model::upgrade::{Apply, FollowUp, Plan, Target, Work};
 
 pub fn refusals(diff: &Diff) -> impl Iterator<Item = Refusal> {
     let impossible = diff.changes().filter(|change| change.class == Class::NotPossible);
@@ -48,10 +48,14 @@ pub fn plan_of(launch: &Launch<'_>, diff: &Diff, pass: Option<Pass>) -> Result<P
         .nodes
         .iter()
         .map(|it| (it.name.clone(), Target { class: it.class, outage: it.outage, edit: it.edit.clone() }));
-    let plan = launch.plan(Work::Apply, targets.collect(), &diff.new_nodes)?;
-    let concurrent = !diff.is_serial && plan.targets.len() > 1;
-    let version = if concurrent { EXTENDED_WORK_PLAN_VERSION } else { plan.version };
-    Ok(Plan { version, concurrent, follow_up: Some(follow_up(diff, pass)), ..plan })
+    let concurrent = !diff.is_serial && diff.nodes.len() > 1;
+    let apply = Apply {
+        targets: targets.collect(),
+        follow_up: Some(follow_up(diff, pass)),
+        rotation: None,
+        concurrent,
+    };
+    launch.plan(Work::Apply(apply), &diff.new_nodes)
 }
 
 fn follow_up(diff: &Diff, pass: Option<Pass>) -> FollowUp {

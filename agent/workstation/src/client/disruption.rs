@@ -39,14 +39,14 @@ pub struct Forecast {
 
 impl Forecast {
     pub fn of(kube: &impl Reader, plan: &Plan) -> Result<Self, KubeError> {
-        if !plan.drains() || plan.work == Work::Stage {
+        if !plan.drains() {
             return Ok(Self::default());
         }
         let snapshot = Snapshot::read(kube)?;
         let rounds = rounds(plan, &snapshot.nodes);
         let mut prediction = snapshot.predict_drains(&rounds);
         // A rollback may be the repair of the cluster, and its first nodes may be the ones that matter.
-        prediction.effects.iter_mut().for_each(|it| it.refused &= !plan.is_rollback);
+        prediction.effects.iter_mut().for_each(|it| it.refused &= !plan.is_rollback());
         Ok(Self { prediction, has_drains: !rounds.is_empty(), is_unknown: false })
     }
 
@@ -114,18 +114,18 @@ fn rounds(plan: &Plan, nodes: &[Node]) -> Vec<Vec<Departure>> {
 
 fn departure(plan: &Plan, member: &NodeStatus) -> Departure {
     let node = member.name.as_str();
-    let caution = match plan.is_rollback {
+    let caution = match plan.is_rollback() {
         _ if plan.force_drain.contains(node) => Caution::Nothing,
         true => Caution::Budgets,
         false => Caution::DegradedWorkloads,
     };
-    let added = plan.targets.get(node).into_iter().flat_map(|it| &it.edit.add_taints);
+    let added = plan.targets().get(node).into_iter().flat_map(|it| &it.edit.add_taints);
     let new_taints = added.map(|it| Taint {
         key: it.key.clone(),
         value: Some(it.value.clone()),
         effect: it.effect.clone(),
     });
-    let follows_upgrade = plan.work == Work::Upgrade && !plan.is_rollback && member.role == RoleName::Worker;
+    let follows_upgrade = matches!(plan.work, Work::Upgrade(_)) && member.role == RoleName::Worker;
     Departure {
         new_taints: new_taints.collect(),
         follows_upgrade,

@@ -177,7 +177,7 @@ impl Flags {
         let _lock = Lock::acquire(self.secrets.file_in(cx, &file.directory()).path())?;
         let out = self.out.clone().unwrap_or_else(|| file.directory().seeds());
         if !diff.new_nodes.is_empty() {
-            existing::check(&out, &secrets)?;
+            existing::check_some(&out, &secrets, diff.new_nodes.iter().map(String::as_str))?;
         }
         diff.new_nodes.iter().try_for_each(|name| self.write_seed(&fleet.cluster, &secrets, &out, name))?;
         Ok(Exit::Done)

@@ -16,7 +16,7 @@ use crate::project::cluster_file::Cluster;
 use host::api::upgrade::UpgradeState;
 use host::error::StepError;
 use model::error::{CliError, Exit};
-use model::upgrade::{HEALTH_TIMEOUT_MINUTES, Phase, Plan, State, Work};
+use model::upgrade::{HEALTH_TIMEOUT_MINUTES, Kind, Phase, Plan, State};
 
 /// Prints what a verdict has to say.
 pub fn print_verdict(console: Console, verdict: &Verdict) {
@@ -101,7 +101,7 @@ impl<'a> RolloutEnding<'a> {
         }
         let changed = if self.start == Start::After { &[][..] } else { &status.changed };
         let mut expectation = self.allowed.and(Expectation::rollout(changed));
-        if self.start == Start::Before && status.work == Work::Reboot {
+        if self.start == Start::Before && status.work == Kind::Reboot {
             expectation = expectation.and(Expectation::reboot(changed));
         }
         let (console, expectation) =

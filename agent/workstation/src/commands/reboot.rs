@@ -24,7 +24,7 @@ use model::role::types::RoleName;
 use model::text::output::DRY_RUN;
 use model::upgrade::{State, Target, Work};
 
-/// The time that a direct reboot gets in addition to `--health-timeout`.
+/// The time that a direct reboot gets in addition to `--health-timeout`, but at most five times that timeout.
 const BOOT_TIME: Duration = Duration::from_secs(300);
 
 #[derive(clap::Args)]
@@ -62,7 +62,11 @@ impl Options {
             }
             let drain =
                 Drain { is_skipped: self.no_drain, timeout: flags.pace.drain_timeout.min(MAX_DRAIN_TIMEOUT) };
-            let power = Power { drain, force: self.force, timeout: flags.pace.health_timeout + BOOT_TIME };
+            let power = Power {
+                drain,
+                force: self.force,
+                timeout: flags.pace.health_timeout + BOOT_TIME.min(5 * flags.pace.health_timeout),
+            };
             let rollout = Rollout { fleet, json: flags.json, dry_run: self.dry_run, yes: flags.yes };
             let (nodes, connect) = (probe(fleet, &self.selector)?, || flags.access.connect());
             let guard = PodGuard::new(
@@ -96,7 +100,7 @@ impl Options {
             (node.name.to_string(), Target { class: Class::Reboot, outage, ..Target::default() })
         };
         let plan =
-            launch.plan(Work::Reboot, nodes.into_iter().filter(is_selected).map(target).collect(), &[])?;
+            launch.plan(Work::Reboot(nodes.into_iter().filter(is_selected).map(target).collect()), &[])?;
 
         let (mut refusals, mut warnings) = (launch.refusals(&plan)?, launch.warnings(&plan));
         let forecast = Forecast::check(&launch.session.kube, &plan, &mut refusals, &mut warnings);
@@ -113,7 +117,7 @@ impl Options {
         }
         let failure =
             (!errors.is_empty()).then_some(Exit::Failed).or((!refusals.is_empty()).then_some(Exit::Config));
-        let names = Vec::from_iter(plan.targets.keys().map(String::as_str));
+        let names = Vec::from_iter(plan.targets().keys().map(String::as_str));
         flags.console().print(format!("drain and reboot {} node(s): {}", names.len(), names.join(", ")));
         forecast.print_if_harmless(flags.console());
         if flags.json {

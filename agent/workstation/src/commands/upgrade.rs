@@ -44,7 +44,7 @@ use model::upgrade::{State, UpgradeSpec};
 pub struct Options {
     #[command(subcommand)]
     subcommand: Option<Subcommand>,
-    /// The image to upgrade to: the path or URL of the `update` directory that `kindling image build --update` wrote
+    /// The image to upgrade to: the path or URL of the `update` directory that `kindling image build --update` wrote, or the version of a staged image
     source: Option<String>,
     /// The SHA-256 of the SHA256SUMS file in the `update` directory; required for an http:// URL
     #[arg(long, value_name = "SHA256")]

@@ -16,10 +16,10 @@ use model::upgrade::{Plan, State};
 pub fn record(session: &Session, access: &ClusterAccess, cluster: Option<&Cluster>, may_edit: bool) {
     let Some((cluster, state)) = cluster.zip(session.upgrade_state().ok()) else { return };
     let plan = &state.upgrade_spec.plan;
-    if state.state() == State::Done && plan.work.is_upgrade() && cluster.kubernetes != plan.kubernetes {
+    if state.state() == State::Done && plan.changes_image() && cluster.kubernetes != plan.kubernetes {
         // With only --kubeconfig, the file in the current directory may describe another cluster.
         let is_own =
-            cluster.kubernetes == plan.from && (access.kubeconfig.is_none() || access.file.is_given());
+            cluster.kubernetes == plan.from() && (access.kubeconfig.is_none() || access.file.is_given());
         update(session.console, access.file.path(), plan, may_edit && is_own);
     }
 }

@@ -23,19 +23,23 @@ use crate::project::secrets::Secrets;
 use host::api::objects;
 use host::api::read::Reader;
 use host::api::upgrade::read;
+use model::config::change::{Class, Outage};
 use model::config::trial::INTERRUPTED;
 use model::error::{CliError, Exit};
 use model::ledger::history::Origin;
 use model::node_api::call::View;
 use model::role::types::RoleName;
 use model::text::output::short_list;
-use model::upgrade::{EXTENDED_WORK_PLAN_VERSION, Phase, Plan, State, Target, Work};
+use model::upgrade::{Apply, Phase, Plan, State, Target, Work};
 
 /// A rollout is repeated after a power cut, or if a kubelet has obtained a certificate from the other CA meanwhile.
 const MAX_ROLLOUTS: usize = 5;
 const READY_TIMEOUT: Duration = Duration::from_secs(900);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const CONTINUE_REMEDY: &str = "fix the cause, and repeat the command, which continues the rotation. Before the phase `drop`, you can also add --revert";
+
+/// In a larger cluster, `--workers` sets the pace of the kubelets' restarts too.
+const MAX_CONCURRENT_RESTARTS: usize = 16;
 
 /// A rollout that has been planned, and not started.
 pub struct Planned<'f> {
@@ -118,7 +122,7 @@ impl Rotator<'_> {
     pub fn running(&self, secrets: &Secrets) -> Result<Option<String>, CliError> {
         let state =
             read(&self.session(secrets)?.kube).map_err(refused)?.filter(|it| it.phase == Phase::Running);
-        Ok(state.map(|it| it.upgrade_spec.plan).filter(|plan| plan.rotation.is_some()).map(|plan| plan.id))
+        Ok(state.map(|it| it.upgrade_spec.plan).filter(|plan| plan.rotation().is_some()).map(|plan| plan.id))
     }
 
     pub fn plan<'f>(&self, fleet: &'f Fleet, secrets: &Secrets) -> Result<Planned<'f>, CliError> {
@@ -132,11 +136,15 @@ impl Rotator<'_> {
         let diff = self.compare(fleet, secrets, Some(&live));
         let target = |it: &NodeDiff| Target { class: it.class, outage: it.outage, edit: Default::default() };
         let targets = diff.nodes.iter().map(|it| (it.name.clone(), target(it))).collect();
-        let plan = Plan {
-            version: EXTENDED_WORK_PLAN_VERSION,
-            rotation: phase(secrets).map(|phase| phase.to_string()),
-            ..launch.plan(Work::Apply, targets, &diff.new_nodes)?
-        };
+        let rotation = phase(secrets).map(|phase| phase.to_string());
+        // Only the kubelets restart, with keys that the previous rollout has proved.
+        let concurrent = self.token_key.is_some()
+            && diff.nodes.len() <= MAX_CONCURRENT_RESTARTS
+            && diff.nodes.iter().all(|it| it.outage == Outage::None && it.class <= Class::Restart);
+        let plan = launch.plan(
+            Work::Apply(Apply { targets, rotation, concurrent, ..Apply::default() }),
+            &diff.new_nodes,
+        )?;
         let mut refusals = launch.refusals(&plan)?;
         for refusal in &mut refusals {
             match refusal.reason {
@@ -179,7 +187,7 @@ impl Rotator<'_> {
             dependents = diff.nodes.iter().map(|it| it.name.clone()).collect();
             launch.check_idle()?;
             trial::stage(fleet, |node| self.keys(secrets).config(node), &diff, &plan.id, false)?;
-            let changes = Vec::from_iter(plan.rotation.iter().map(|phase| format!("phase {phase}")));
+            let changes = Vec::from_iter(plan.rotation().iter().map(|phase| format!("phase {phase}")));
             let status = launch.run(plan, Origin { changes, ..ledger::origin() })?;
             launch.session.summarize(&status);
             is_due = status.state != State::Done;

@@ -5,21 +5,25 @@
 //! | a URL | from that URL |
 //! | a directory, and the nodes can connect to this host | from a server in this process |
 //! | a directory, behind a proxy or QEMU's gateway | as an upload through the node API |
+//! | the version of a staged image | from their inactive slot |
 
 use std::net::SocketAddr;
 
 use serde::de::IgnoredAny;
 
+use super::slots::{self, Slots};
 use super::source::{Image, ImageLocation, verify_files};
 use super::{serve, upload};
 use crate::client::connector;
 use crate::client::node_api::Fleet;
 use crate::console::{self, Console};
 use host::api::objects::Node;
-use host::download::without_credentials;
+use host::download::{FILE_SCHEME, without_credentials};
 use host::error::StepError;
 use model::node_api::call::Call;
+use model::paths::UPLOADED_UPDATE;
 use model::role::types::Secret;
+use model::text::output::short_list;
 
 pub struct Delivery {
     /// The client of the node API, or why there is none.
@@ -34,12 +38,32 @@ impl Delivery {
     /// Fails if [`Self::offer`] would be refused, or if the nodes would refuse a local file. `recipients` are the names
     /// of the nodes that need the image.
     pub fn check(&self, image: &Image, recipients: &[String]) -> Result<(), StepError> {
+        if image.location == ImageLocation::Staged {
+            return self.check_staged(&image.version, recipients);
+        }
         let ImageLocation::Folder { path, checksums, .. } = &image.location else { return Ok(()) };
         if !recipients.is_empty() {
             console::progress(format!("verifying the checksums in {}", path.display()));
             verify_files(path, checksums)?;
         }
         if self.uploads() { upload::check(self.fleet()?, recipients) } else { Ok(()) }
+    }
+
+    fn check_staged(&self, image: &str, recipients: &[String]) -> Result<(), StepError> {
+        let slots = slots::read(&self.fleet, recipients.iter());
+        let has_image = |it: &Slots| it.running == image || it.staged.as_deref() == Some(image);
+        let lacking =
+            Vec::from_iter(recipients.iter().filter(|it| !slots.get(*it).is_some_and(has_image)).cloned());
+        if lacking.is_empty() {
+            return Ok(());
+        }
+        Err(StepError::permanent(
+            format!(
+                "{image} is no directory, and {} did not report it as staged; nothing was changed",
+                short_list(&lacking)
+            ),
+            "run `kindling node slots` to list the staged images, or pass the path or URL of the `update` directory",
+        ))
     }
 
     /// Returns the URL for the plan. A server for a directory runs until the process exits. `etcd` is the plan's
@@ -52,6 +76,8 @@ impl Delivery {
         recipients: &[String],
     ) -> Result<String, StepError> {
         let (path, files) = match &image.location {
+            // A node that loses the image then asks for an upload.
+            ImageLocation::Staged => return Ok(format!("{FILE_SCHEME}{UPLOADED_UPDATE}")),
             ImageLocation::Url(url) => {
                 if self.listen.is_some() {
                     console::warn("--listen has no effect: the nodes download the image from its URL");

@@ -10,7 +10,7 @@ use crate::client::rollout::rounds::{Round, remaining};
 use crate::client::rollout::workers::Workers;
 use host::api::upgrade::node_status;
 use model::role::types::RoleName;
-use model::upgrade::{NodeStatus, Plan, State, Work};
+use model::upgrade::{Kind, NodeStatus, Plan, State};
 
 const SUGGESTED_PERCENT: u8 = 10;
 const DOWNLOAD: &str = "download the image on every node (one at a time, except on workers)";
@@ -22,8 +22,8 @@ enum Action {
     RebootLoadBalancers,
     UpgradeEtcd,
     RebootExternalEtcd,
-    UpgradeControlPlane,
     RebootControlPlane,
+    UpgradeControlPlane,
     UpgradeWorkers,
 }
 
@@ -46,13 +46,15 @@ pub struct Description {
 pub fn describe(before: &ClusterState<'_>, plan: &Plan, durations: &Durations) -> Description {
     let hosts = plan.machines.iter().map(|(name, machine)| NodeStatus::unreported(name, machine));
     let mut all = Vec::from_iter(before.included_nodes().map(node_status).chain(hosts));
+    let all_planes =
+        Vec::from_iter(all.iter().filter(|it| it.role == RoleName::ControlPlane).map(|it| it.name.clone()));
     all.retain(|member| !member.runs_target_image(plan));
-    if plan.work == Work::Stage {
+    if plan.kind() == Kind::Stage {
         return describe_staging(plan, &all, durations);
     }
     let is_staged = before.last.is_some_and(|last| {
         let staging = &last.upgrade_spec.plan;
-        staging.work == Work::Stage && staging.image == plan.image && last.state() == State::Done
+        staging.kind() == Kind::Stage && staging.image() == plan.image() && last.state() == State::Done
     });
     let [planes, workers, balancers, external_etcd] =
         [RoleName::ControlPlane, RoleName::Worker, RoleName::LoadBalancer, RoleName::Etcd].map(|role| {
@@ -69,7 +71,7 @@ pub fn describe(before: &ClusterState<'_>, plan: &Plan, durations: &Durations) -
     };
     let planes_in_turn = in_turn("whichever coordinates the upgrade", &planes);
 
-    let mut headline = format!("upgrade to image {}", plan.image);
+    let mut headline = format!("upgrade to image {}", plan.image().unwrap_or_default());
     if changes_kubernetes {
         let from = from.map_or_else(|| "an unknown version".to_owned(), |from| from.to_string());
         headline += &format!("\nKubernetes {from} to {}", plan.kubernetes);
@@ -105,7 +107,7 @@ pub fn describe(before: &ClusterState<'_>, plan: &Plan, durations: &Durations) -
         &balancers,
         &format!("reboot the load balancers into the new image, {}", in_turn("the VIP's owner", &balancers)),
     );
-    if let Some(tag) = &plan.etcd {
+    if let Some(tag) = plan.etcd_patch() {
         let what = format!(
             "upgrade the etcd members to {tag} or later, one at a time (etcd requires this patch release before its next minor version can be installed)"
         );
@@ -116,18 +118,18 @@ pub fn describe(before: &ClusterState<'_>, plan: &Plan, durations: &Durations) -
         &external_etcd,
         "reboot the external etcd nodes into the new image, one at a time",
     );
-    if changes_kubernetes {
-        add(
-            Action::UpgradeControlPlane,
-            &planes,
-            &format!("upgrade the control plane nodes with the new kubeadm, {planes_in_turn}"),
-        );
-    }
     add(
         Action::RebootControlPlane,
         &planes,
         &format!("reboot the control plane nodes into the new image, {planes_in_turn}"),
     );
+    if changes_kubernetes {
+        add(
+            Action::UpgradeControlPlane,
+            &all_planes,
+            "update the cluster's configuration, CoreDNS and kube-proxy with kubeadm, on the control plane nodes",
+        );
+    }
     let pace = match plan.ramp {
         Some(ramp) if ramp.max_workers > 1 => {
             format!("first 1, then twice as many after each healthy round, up to {}", ramp.max_workers)
@@ -155,7 +157,10 @@ pub fn describe(before: &ClusterState<'_>, plan: &Plan, durations: &Durations) -
 
 pub fn describe_unneeded(plan: &Plan) -> Description {
     Description {
-        headline: format!("the nodes already run image {}; nothing to change", plan.image),
+        headline: format!(
+            "the nodes already run image {}; nothing to change",
+            plan.image().unwrap_or_default()
+        ),
         steps: Vec::new(),
         minutes: 0,
         is_measured: false,
@@ -168,7 +173,7 @@ fn describe_staging(plan: &Plan, members: &[NodeStatus], durations: &Durations) 
         "{DOWNLOAD}; this overwrites the rollback slot, so the last upgrade can no longer be rolled back"
     );
     Description {
-        headline: format!("stage image {}; no node restarts", plan.image),
+        headline: format!("stage image {}; no node restarts", plan.image().unwrap_or_default()),
         steps: vec![Step {
             action: Action::Download,
             nodes: members.iter().map(|it| it.name.clone()).collect(),

@@ -14,7 +14,9 @@ use host::api::objects::{ConfigMap, Node};
 use host::api::upgrade::{UpgradeState, node_status};
 use model::role::etcd_version::etcd_before;
 use model::role::types::{KubernetesVersion, RoleName, Timestamp};
-use model::upgrade::{DesiredState, Done, Machine, NodeStatus, Plan, Source, Task, UpgradeSpec};
+use model::upgrade::{
+    DesiredState, Done, Machine, NodeStatus, Plan, Source, Task, Update, Upgrade, UpgradeSpec, Work,
+};
 
 /// The state of the cluster before the upgrade. The pre-checks and the upgrade plan are computed from this state.
 pub struct ClusterState<'a> {
@@ -38,20 +40,28 @@ impl ClusterState<'_> {
     }
 }
 
-/// Returns the Kubernetes version in the `kubeadm-config` ConfigMap.
+/// Returns the newest Kubernetes version of the control plane.
 ///
-/// No node runs a newer version, because kubeadm updates the ConfigMap as soon as the first control plane node is
-/// upgraded.
+/// After an aborted upgrade, a control plane node may be newer than the version in the `kubeadm-config` ConfigMap.
 pub fn newest(before: &ClusterState<'_>) -> Option<KubernetesVersion> {
+    let configured = configured(before)?;
+    let kubelets = before.nodes.iter().filter(|node| node.is_control_plane()).filter_map(of_kubelet);
+    kubelets.filter(|it| it.minor > configured.minor).chain([configured]).max()
+}
+
+fn configured(before: &ClusterState<'_>) -> Option<KubernetesVersion> {
     before.kubeadm.as_ref()?.version()
+}
+
+fn of_kubelet(node: &Node) -> Option<KubernetesVersion> {
+    KubernetesVersion::of_program(&node.status.node_info.kubelet_version)
 }
 
 /// Returns the version that the upgrade starts from: the oldest Kubernetes version in the cluster.
 ///
 /// After an aborted upgrade, some kubelets may be older than the version in the `kubeadm-config` ConfigMap.
 pub fn from(before: &ClusterState<'_>) -> Option<KubernetesVersion> {
-    let of_kubelet = |node: &Node| KubernetesVersion::of_program(&node.status.node_info.kubelet_version);
-    before.nodes.iter().filter_map(of_kubelet).chain([newest(before)?]).min()
+    before.nodes.iter().filter_map(of_kubelet).chain([configured(before)?]).min()
 }
 
 /// Returns the etcd version, as a container image tag, that all etcd members must run before Kubernetes is upgraded.
@@ -118,15 +128,24 @@ pub fn upgrade_spec(
     let RolloutOptions { workers, drain, health_timeout, windows } = options;
     let (id, source) = (Timestamp(now).in_a_name(), Source { url, sums: image.sums.clone() });
     let from = from(before).unwrap_or(image.kubernetes);
+    let update = Update {
+        image: image.version.clone(),
+        source,
+        publisher_signature: image.signature.clone(),
+        etcd: etcd(before, image),
+    };
+    let upgrade = Upgrade {
+        update,
+        from,
+        before: previous_image(before.nodes, &image.version),
+        leaves_unsigned_release: false,
+    };
     let mut plan = Plan {
         drain,
-        etcd: etcd(before, image),
         windows,
-        before: previous_image(before.nodes, &image.version),
         machines: machines(before),
         health_timeout: Some(health_timeout),
-        publisher_signature: image.signature.clone(),
-        ..Plan::new(&id, &image.version, from, image.kubernetes, source)
+        ..Plan::new(&id, image.kubernetes, Work::Upgrade(upgrade))
     };
     workers.apply(&mut plan, before.nodes);
     before.overrides.apply(&mut plan);
@@ -154,8 +173,8 @@ pub fn nodes_needing_download(upgrade_state: &UpgradeState, members: &[NodeStatu
     let (upgrade_spec, plan) = (&upgrade_state.upgrade_spec, &upgrade_state.upgrade_spec.plan);
     members
         .iter()
-        .filter(|member| plan.work.has_image() && plan.includes(&member.name))
-        .filter(|member| !plan.is_rollback && !member.runs_target_image(plan) && !member.is_skipped(plan))
+        .filter(|member| plan.update().is_some() && plan.includes(&member.name))
+        .filter(|member| !member.runs_target_image(plan) && !member.is_skipped(plan))
         .filter(|member| {
             let boots = member.assignment(plan).is_some_and(|assignment| assignment.task == Task::Boot);
             let fell_back = boots && member.failed(upgrade_spec).is_some();

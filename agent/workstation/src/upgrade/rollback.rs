@@ -16,8 +16,8 @@ use model::role::components::etcd_minor;
 use model::role::types::{KubernetesVersion, RoleName, Timestamp};
 use model::text::output::short_list;
 use model::upgrade::{
-    DesiredState, Done, Machine, NO_ROLLBACK_REMEDY, NodeStatus, PLAN_VERSION, Phase, Plan, Source, State,
-    Task, UpgradeSpec,
+    DesiredState, Done, Machine, NO_ROLLBACK_REMEDY, NodeStatus, Phase, Plan, Rollback, State, Task,
+    UpgradeSpec, Work,
 };
 
 /// The state of the cluster before a rollback.
@@ -59,13 +59,17 @@ pub fn plan_rollback(cluster: &Observation<'_>, now: OffsetDateTime) -> Result<D
         (Some(images), _) => images,
         (None, None) => cluster.recorded_images().ok_or_else(|| cluster.no_previous_image())?,
         (None, Some(last)) => {
-            let image = &last.upgrade_spec.plan.image;
+            let image = last.upgrade_spec.plan.image().unwrap_or_default();
             return Ok(Decision::Nothing(format!("the upgrade to image {image} has changed no node")));
         }
     };
     let plan = cluster.plan(&images, now).ok_or_else(|| cluster.no_previous_image())?;
-    if cluster.has_finished_rollback() && cluster.members.iter().all(|it| cluster.runs(it, &plan.image)) {
-        return Ok(Decision::Nothing(format!("all nodes have been rolled back to image {}", plan.image)));
+    if cluster.has_finished_rollback() && cluster.members.iter().all(|it| cluster.runs(it, &images.previous))
+    {
+        return Ok(Decision::Nothing(format!(
+            "all nodes have been rolled back to image {}",
+            images.previous
+        )));
     }
     if let Some(why) = cluster.downgrade_blocker(&plan, &images.faulty) {
         return Err(StepError::permanent(
@@ -73,13 +77,13 @@ pub fn plan_rollback(cluster: &Observation<'_>, now: OffsetDateTime) -> Result<D
             "if you need the previous version, restore a pre-upgrade etcd snapshot with `kindling restore`. Otherwise, continue the upgrade with `kindling rollout resume`",
         ));
     }
-    let lacking =
-        cluster.names(|member, slots| member.is_critical() && slots.is_some_and(|it| !it.has(&plan.image)));
+    let lacking = cluster
+        .names(|member, slots| member.is_critical() && slots.is_some_and(|it| !it.has(&images.previous)));
     if !lacking.is_empty() {
         return Err(StepError::permanent(
             format!(
                 "cannot roll back: image {} is in neither slot of {}; nothing was changed",
-                plan.image,
+                images.previous,
                 short_list(&lacking)
             ),
             NO_ROLLBACK_REMEDY,
@@ -92,7 +96,7 @@ pub fn plan_rollback(cluster: &Observation<'_>, now: OffsetDateTime) -> Result<D
 impl Observation<'_> {
     /// Names the nodes that the rollback `plan` will leave behind, and those for which that is unknown.
     pub fn warnings(&self, plan: &Plan) -> Vec<String> {
-        let image = &plan.image;
+        let image = plan.image().unwrap_or_default();
         let is_due = |member: &NodeStatus| !member.is_skipped(plan) && !self.runs(member, image);
         let lacking = self.names(|member, slots| is_due(member) && slots.is_some_and(|it| !it.has(image)));
         let unknown = self.names(|member, slots| is_due(member) && slots.is_none());
@@ -127,7 +131,7 @@ impl Observation<'_> {
     }
 
     fn has_finished_rollback(&self) -> bool {
-        self.last.is_some_and(|last| last.upgrade_spec.plan.is_rollback && last.state() == State::Done)
+        self.last.is_some_and(|last| last.upgrade_spec.plan.is_rollback() && last.state() == State::Done)
     }
 
     /// Whether `last` is a rollback, or an upgrade whose image or Kubernetes version has reached a node.
@@ -136,9 +140,11 @@ impl Observation<'_> {
         // A task that failed partway may have left partial changes.
         let has_changed = |member: &NodeStatus| {
             let has_begun = member.assignment(plan).is_some_and(|it| it.task != Task::Stage);
-            self.runs(member, &plan.image) || member.done(plan) > Done::Staged || has_begun
+            plan.image().is_some_and(|it| self.runs(member, it))
+                || member.done(plan) > Done::Staged
+                || has_begun
         };
-        plan.is_rollback
+        plan.is_rollback()
             || self.members.iter().any(has_changed)
             || (plan.changes_kubernetes() && self.configured == Some(plan.kubernetes))
     }
@@ -151,15 +157,17 @@ impl Observation<'_> {
 
     fn recorded_images(&self) -> Option<Images> {
         let plan = &self.last?.upgrade_spec.plan;
-        let not_upgraded = || {
-            self.with_role(RoleName::ControlPlane)
-                .filter_map(|it| it.image.clone())
-                .find(|it| *it != plan.image)
+        let image = plan.image()?.to_owned();
+        let before = match &plan.work {
+            Work::Rollback(it) => Some(it.faulty.clone()),
+            Work::Upgrade(it) => it.before.clone(),
+            _ => None,
         };
-        let (image, before) = (plan.image.clone(), plan.before.clone().or_else(not_upgraded)?);
+        let mut running = self.with_role(RoleName::ControlPlane).filter_map(|it| it.image.clone());
+        let before = before.or_else(|| running.find(|it| *it != image))?;
         // A rollback is repeated in its own direction, unless that leads to an image that a node has left.
         let is_faulty =
-            !plan.is_rollback || self.control_plane_slots().any(|it| it.failed.as_ref() == Some(&image));
+            !plan.is_rollback() || self.control_plane_slots().any(|it| it.failed.as_ref() == Some(&image));
         let (faulty, previous) = if is_faulty { (image, before) } else { (before, image) };
         Some(Images { faulty, previous })
     }
@@ -178,20 +186,14 @@ impl Observation<'_> {
     /// Keeps the pace of the last upgrade. Returns `None` if an image's version does not start with a Kubernetes version.
     fn plan(&self, images: &Images, now: OffsetDateTime) -> Option<Plan> {
         let (from, to) = (kubernetes_of(&images.faulty).ok()?, kubernetes_of(&images.previous).ok()?);
-        let defaults = || Plan::new("", "", from, to, Source { url: String::new(), sums: String::new() });
-        let last = self.last.map_or_else(defaults, |last| last.upgrade_spec.plan.clone());
-        let unsigned = last.version == 1 || last.unsigned_rollback;
+        let work =
+            Work::Rollback(Rollback { image: images.previous.clone(), faulty: images.faulty.clone(), from });
+        let last =
+            self.last.map_or_else(|| Plan::new("", to, work.clone()), |last| last.upgrade_spec.plan.clone());
         Some(Plan {
-            version: PLAN_VERSION,
-            unsigned_assignments: unsigned,
-            unsigned_rollback: unsigned,
             id: Timestamp(now).in_a_name(),
-            before: Some(images.faulty.clone()),
-            image: images.previous.clone(),
-            from,
             kubernetes: to,
-            etcd: None,
-            is_rollback: true,
+            work,
             machines: self.machines.clone(),
             // A faulty image cannot wait for a maintenance window.
             windows: Vec::new(),
@@ -208,11 +210,11 @@ impl Observation<'_> {
     /// Once all API servers or all etcd members run the new version, they may write data that the previous version cannot
     /// read.
     fn downgrade_blocker(&self, rollback: &Plan, faulty: &str) -> Option<String> {
-        let (new, old) = (rollback.from, rollback.kubernetes);
+        let (new, old) = (rollback.from(), rollback.kubernetes);
         if (new.major, new.minor) == (old.major, old.minor) {
             return None;
         }
-        let upgrade = self.last.filter(|last| last.upgrade_spec.plan.image == faulty);
+        let upgrade = self.last.filter(|last| last.upgrade_spec.plan.image() == Some(faulty));
         // A task in progress may finish before the rollback starts.
         let is_running = |member: &NodeStatus, task: Task| {
             upgrade.is_some_and(|it| {
@@ -224,9 +226,13 @@ impl Observation<'_> {
             self.with_role(role).next().is_some()
                 && self.with_role(role).all(|member| self.runs(member, faulty) || is_new(member))
         };
-        let has_new_api =
-            |member: &NodeStatus| upgrade.is_some_and(|it| member.has_new_api(&it.upgrade_spec.plan));
-        if all(RoleName::ControlPlane, &|member| has_new_api(member) || is_running(member, Task::Kubeadm)) {
+        // Agents of release 0.5.0 run kubeadm before the reboot.
+        let has_new_api = |member: &NodeStatus| {
+            upgrade.is_some_and(|it| member.done(&it.upgrade_spec.plan) >= Done::Kubeadm)
+                || is_running(member, Task::Kubeadm)
+                || is_running(member, Task::Boot)
+        };
+        if all(RoleName::ControlPlane, &has_new_api) {
             return Some(format!(
                 "cannot roll back: all control plane nodes already run {new}, and Kubernetes does not support downgrading a fully upgraded control plane"
             ));

@@ -14,6 +14,7 @@ pub struct Slots {
     pub previous: Option<String>,
     /// The image that the node has been rolled back from.
     pub failed: Option<String>,
+    pub staged: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -26,7 +27,7 @@ impl Slots {
     fn of(slots: &[Slot]) -> Option<Self> {
         let image = |state: &str| slots.iter().find(|it| it.state == state).map(|it| it.image.clone());
         let running = image("running").or_else(|| image("trial"))?;
-        Some(Self { running, previous: image("inactive"), failed: image("failed") })
+        Some(Self { running, previous: image("inactive"), failed: image("failed"), staged: image("staged") })
     }
 
     pub fn has(&self, image: &str) -> bool {

@@ -45,6 +45,8 @@ pub enum ImageLocation {
     /// A local directory that this workstation serves to the nodes. `checksums` has the expected SHA-256 of each file,
     /// by name, including those in `archives`.
     Folder { path: PathBuf, checksums: BTreeMap<String, String>, archives: Option<ArchiveList> },
+    /// The nodes' inactive slots. [`Image::sums`] is then empty.
+    Staged,
 }
 
 impl ImageLocation {
@@ -54,11 +56,20 @@ impl ImageLocation {
     }
 }
 
-/// Reads the image metadata from the SHA256SUMS file in `source`, which is a directory or URL.
+/// Reads the image metadata from the SHA256SUMS file in `source`, which is a directory or URL. `source` may also be
+/// the version of a staged image.
 ///
 /// If `sums` is given, the SHA-256 of that file must equal `sums`.
 pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
     let is_url = source.contains("://");
+    if let Ok(kubernetes) = kubernetes_of(source)
+        && source.contains('-')
+        && !source.contains('/')
+        && !Path::new(source).exists()
+    {
+        let (version, location) = (source.to_owned(), ImageLocation::Staged);
+        return Ok(Image { version, kubernetes, sums: String::new(), signature: None, location });
+    }
     if source.to_ascii_lowercase().starts_with("http://") && sums.is_none() {
         return Err(StepError::permanent(
             format!("cannot verify {source}: plain HTTP does not authenticate the server"),
@@ -129,7 +140,7 @@ impl Image {
     /// `etcd` is the plan's etcd patch release. The offer of a URL has no files.
     pub fn offer(&self, etcd: Option<String>) -> Offer {
         let (files, archives) = match &self.location {
-            ImageLocation::Url(_) => (Vec::new(), None),
+            ImageLocation::Url(_) | ImageLocation::Staged => (Vec::new(), None),
             ImageLocation::Folder { checksums, archives, .. } => {
                 let listed = archives.iter().flat_map(|list| &list.archives);
                 let is_archive = |name: &String| listed.clone().any(|it| it.file_name() == *name);
@@ -172,6 +183,7 @@ pub fn verify_files(directory: &Path, checksums: &BTreeMap<String, String>) -> R
 
 fn signature(location: &ImageLocation) -> Result<Option<String>, StepError> {
     let bytes = match location {
+        ImageLocation::Staged => None,
         // The signature authenticates itself, so the server need not be trusted.
         ImageLocation::Url(url) => download::read_optional(&format!("{url}/{SIGNATURE}"), true, TIMEOUT)?,
         ImageLocation::Folder { path, .. } => {

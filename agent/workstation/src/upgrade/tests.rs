@@ -23,14 +23,20 @@ use host::api::cluster_configuration::ClusterConfiguration;
 use host::api::upgrade::UpgradeState;
 use model::role::types::RoleName;
 use model::upgrade::{Assignment, Report};
-use model::upgrade::{DesiredState, Done, Machine, NodeStatus, Phase, Plan, Source, Task, UpgradeSpec};
+use model::upgrade::{
+    DesiredState, Done, Machine, NodeStatus, Phase, Plan, Source, Task, Upgrade, UpgradeSpec, Work,
+};
 use time::OffsetDateTime;
 
 /// Builds a stopped upgrade and its nodes. kubeadm has upgraded the first `changed` control plane nodes.
 fn stopped(to: &str, changed: usize) -> (UpgradeState, Vec<NodeStatus>) {
     let (from, to) = ("v1.36.3".parse().expect("a version"), to.parse().expect("a version"));
     let source = Source { url: "http://images.example/".into(), sums: "0".repeat(64) };
-    let plan = Plan { before: Some("old".into()), ..Plan::new("a", "new", from, to, source) };
+    let plan = Plan::new(
+        "a",
+        to,
+        Work::Upgrade(Upgrade { before: Some("old".into()), ..Upgrade::new("new", source, from) }),
+    );
     let upgrade_spec = UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: 0 };
     let members = ["cp1", "cp2", "cp3", "w1"].into_iter().enumerate().map(|(n, name)| {
         let role = if name == "w1" { RoleName::Worker } else { RoleName::ControlPlane };
@@ -88,7 +94,7 @@ fn new_upgrade_completes_an_aborted_one() {
     };
     let pace = RolloutOptions { workers: Workers::Count(1), drain: 15, health_timeout: 10, windows: vec![] };
     let plan = upgrade_spec(&before, &image("v1.37.2"), String::new(), pace, OffsetDateTime::UNIX_EPOCH).plan;
-    assert!(plan.changes_kubernetes() && plan.etcd.is_some(), "{plan:?}");
+    assert!(plan.changes_kubernetes() && plan.etcd_patch().is_some(), "{plan:?}");
     assert_eq!(refusals(&before, &image("v1.37.2")), []);
     assert_eq!(refusals(&before, &image("v1.38.0"))[0].reason, Reason::SkipsMinorVersion);
     assert_eq!(refusals(&before, &image("v1.36.3"))[0].reason, Reason::Downgrade);
@@ -114,9 +120,10 @@ fn upgrade_of_the_remaining_nodes_records_their_image_for_a_rollback() {
         };
         let options =
             RolloutOptions { workers: Workers::Count(1), drain: 15, health_timeout: 10, windows: vec![] };
-        upgrade_spec(&before, &image("v1.37.2"), String::new(), options, OffsetDateTime::UNIX_EPOCH)
-            .plan
-            .before
+        let spec =
+            upgrade_spec(&before, &image("v1.37.2"), String::new(), options, OffsetDateTime::UNIX_EPOCH);
+        let Work::Upgrade(upgrade) = spec.plan.work else { panic!("not an upgrade") };
+        upgrade.before
     };
     assert_eq!(previous(&["new", "old", "old"]).as_deref(), Some("old"));
     assert_eq!(previous(&["new", "old", "older"]), None);
@@ -291,17 +298,17 @@ fn described(count: usize, workers: Workers) -> String {
 #[test]
 fn plan_estimates_its_rounds_and_suggests_a_share_only_to_a_large_cluster() {
     let small = described(2, Workers::Count(1));
-    assert!(small.ends_with("about 9 minutes, on fast nodes with quick drains"), "{small}");
+    assert!(small.ends_with("about 7 minutes, on fast nodes with quick drains"), "{small}");
     assert!(small.contains("whichever coordinates the upgrade last: cp0, cp1, cp2"), "{small}");
     let large = described(100, Workers::Count(1));
     assert!(
-        large.contains("about 77 minutes") && large.contains("with --workers 10%: about 18 minutes"),
+        large.contains("about 75 minutes") && large.contains("with --workers 10%: about 16 minutes"),
         "{large}"
     );
     let ramped = described(100, Workers::Percent(10));
     assert!(
         ramped.contains("up to 10 at a time")
-            && ramped.ends_with("about 18 minutes, on fast nodes with quick drains"),
+            && ramped.ends_with("about 16 minutes, on fast nodes with quick drains"),
         "{ramped}"
     );
 }

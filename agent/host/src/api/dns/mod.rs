@@ -1,7 +1,6 @@
 //! Cluster DNS as the API shows it: the Deployment that kubeadm makes of CoreDNS, and its pods.
 
 mod corefile;
-mod resync;
 mod spread;
 mod taints;
 
@@ -12,7 +11,6 @@ use crate::api::read::Reader;
 use crate::kube::KubeError;
 
 pub use corefile::{has_upstream, with_upstream, without_upstream};
-pub use resync::resync_unready_pods;
 pub use spread::{Spread, spread};
 use taints::taints;
 

@@ -5,14 +5,30 @@ mod ramp;
 
 use super::*;
 use crate::role::etcd_version::etcd_before;
-use crate::upgrade::{Assignment, Baseline, Machine, Report, Source};
+use crate::upgrade::{Assignment, Baseline, Machine, Report, Rollback, Source, Upgrade, Work};
 
 const NEW: &str = "1.37.2-1";
 
+fn version(text: &str) -> crate::role::types::KubernetesVersion {
+    text.parse().expect("a version")
+}
+
+fn with_etcd_patch() -> UpgradeSpec {
+    let mut spec = upgrade_spec();
+    spec.plan.update_mut().unwrap().etcd = Some("3.6.11-0".into());
+    spec
+}
+
+fn rollback_from(from: &str) -> UpgradeSpec {
+    let work = Work::Rollback(Rollback { image: "1.36.3-1".into(), faulty: NEW.into(), from: version(from) });
+    let spec = upgrade_spec();
+    UpgradeSpec { plan: Plan { work, kubernetes: version("v1.36.3"), ..spec.plan }, ..spec }
+}
+
 fn upgrade_spec() -> UpgradeSpec {
-    let version = |text: &str| text.parse().expect("a version");
     let source = Source { url: "http://images.example/".into(), sums: "0".repeat(64) };
-    let plan = Plan::new("a", NEW, version("v1.36.3"), version("v1.37.2"), source);
+    let plan =
+        Plan::new("a", version("v1.37.2"), Work::Upgrade(Upgrade::new(NEW, source, version("v1.36.3"))));
     let plan = Plan { workers: 2, ..plan };
     UpgradeSpec { plan, desired_state: DesiredState::Run, attempt: 1, since: 0 }
 }
@@ -61,7 +77,7 @@ fn play(upgrade_spec: &UpgradeSpec, members: &mut Vec<NodeStatus>, coordinator: 
                         Task::Stage => set_done(&mut members[at], Done::Staged),
                         Task::Etcd => set_done(&mut members[at], Done::Etcd),
                         Task::Kubeadm => set_done(&mut members[at], Done::Kubeadm),
-                        Task::Boot => members[at].image = Some(upgrade_spec.plan.image.clone()),
+                        Task::Boot => members[at].image = upgrade_spec.plan.image().map(Into::into),
                         Task::Drain | Task::Revert => {}
                         Task::Apply | Task::Confirm => panic!("{name}: {task:?} is not part of an upgrade"),
                     }
@@ -71,10 +87,10 @@ fn play(upgrade_spec: &UpgradeSpec, members: &mut Vec<NodeStatus>, coordinator: 
                 Action::Drain(name) => {
                     let at = find(members, &name);
                     members[at].assignment = assignment(Task::Boot);
-                    members[at].image = Some(upgrade_spec.plan.image.clone());
-                    // After the reboot the node runs the new image's kubelet.
-                    let are_new = members.iter().all(|member| member.has_new_api(&upgrade_spec.plan));
-                    assert!(are_new || !upgrade_spec.plan.changes_kubernetes());
+                    members[at].image = upgrade_spec.plan.image().map(Into::into);
+                    // A worker's kubelet must not be newer than any API server, and needs kubeadm's configuration.
+                    let is_ready = |it: &NodeStatus| !it.is_critical() || it.is_upgraded(&upgrade_spec.plan);
+                    assert!(members[at].is_critical() || members.iter().all(is_ready));
                 }
                 Action::Complete(name) => {
                     let at = find(members, &name);
@@ -100,15 +116,39 @@ fn play(upgrade_spec: &UpgradeSpec, members: &mut Vec<NodeStatus>, coordinator: 
 }
 
 #[test]
-fn control_plane_nodes_upgrade_serially_in_two_passes_then_workers_in_pairs() {
+fn control_plane_nodes_reboot_then_run_kubeadm_then_workers_upgrade_in_pairs() {
     let mut members = cluster();
     let assigned = play(&upgrade_spec(), &mut members, "cp1").join(", ");
-    let (fetched, changed) = assigned.split_at(assigned.find("cp2 Kubeadm").expect("cp2 should upgrade"));
+    let (fetched, changed) = assigned.split_at(assigned.find("cp2 Drain").expect("cp2 should upgrade"));
     assert_eq!(fetched, "cp1 Stage, cp2 Stage, cp3 Stage, w1 Stage, w2 Stage, w3 Stage, ");
     assert_eq!(
         changed,
-        "cp2 Kubeadm, cp3 Kubeadm, cp1 Kubeadm, cp2 Drain, cp3 Drain, cp1 Drain, w1 Drain, w2 Drain, w3 Drain"
+        "cp2 Drain, cp3 Drain, cp1 Drain, cp2 Kubeadm, cp3 Kubeadm, cp1 Kubeadm, w1 Drain, w2 Drain, w3 Drain"
     );
+}
+
+#[test]
+fn upgrade_continues_from_what_an_aborted_upgrade_or_release_0_5_has_done() {
+    let mut members = Vec::from(["cp1", "cp2", "w1"].map(member));
+    members[..2].iter_mut().for_each(|it| it.image = Some(NEW.into()));
+    assert_eq!(members[0].state(&upgrade_spec()), "running the new image, waiting to run kubeadm");
+    assert_eq!(
+        play(&upgrade_spec(), &mut members, "cp1"),
+        ["w1 Stage", "cp2 Kubeadm", "cp1 Kubeadm", "w1 Drain"]
+    );
+
+    let mut members = Vec::from(["cp1", "cp2"].map(member));
+    members.iter_mut().for_each(|it| set_done(it, Done::Kubeadm));
+    members[1].image = Some(NEW.into());
+    assert_eq!(play(&upgrade_spec(), &mut members, "cp2"), ["cp1 Drain"]);
+}
+
+#[test]
+fn node_that_falls_back_before_its_kubeadm_task_reboots_again() {
+    let mut members = vec![member("cp1")];
+    set_done(&mut members[0], Done::Staged);
+    members[0].assignment = Some(Assignment::new("a", 1, Task::Kubeadm, 0));
+    assert_eq!(play(&upgrade_spec(), &mut members, "cp1"), ["cp1 Drain", "cp1 Kubeadm"]);
 }
 
 #[test]
@@ -151,10 +191,7 @@ fn each_load_balancer_stages_alone() {
 /// The upgrade stopped during the kubeadm pass. The control plane nodes are reverted, and no node reboots.
 #[test]
 fn kubernetes_downgrade_starts_with_the_control_plane_nodes() {
-    let mut upgrade_spec = upgrade_spec();
-    let plan = &mut upgrade_spec.plan;
-    (plan.from, plan.kubernetes, plan.is_rollback) = (plan.kubernetes, plan.from, true);
-    plan.image = "1.36.3-1".into();
+    let upgrade_spec = rollback_from("v1.37.2");
     let mut members = cluster();
     assert_eq!(
         next(&upgrade_spec, &members, "cp1", 0),
@@ -192,33 +229,27 @@ fn hosts_without_a_node_upgrade_first_and_the_vip_owner_after_its_peer() {
     assert_eq!(next(&upgrade_spec(), &members, "cp1", MAX_TASK_SECS + 1), Next::Actions(Vec::new()));
     set_done(&mut members[6], Done::Staged);
     let assigned = play(&upgrade_spec(), &mut members, "cp1").join(", ");
-    assert!(assigned.starts_with("ha2 Boot, ha1 Boot, etcd1 Boot, etcd2 Boot, cp2 Kubeadm"), "{assigned}");
+    assert!(assigned.starts_with("ha2 Boot, ha1 Boot, etcd1 Boot, etcd2 Boot, cp2 Drain"), "{assigned}");
 }
 
 #[test]
 fn external_etcd_is_patched_before_its_first_node_reboots() {
-    let mut upgrade_spec = upgrade_spec();
-    upgrade_spec.plan.etcd = Some("3.6.11-0".into());
+    let upgrade_spec = with_etcd_patch();
     let assigned = play(&upgrade_spec, &mut ["cp1", "etcd1", "etcd2"].map(member).into(), "cp1").join(", ");
-    let changed = "etcd1 Etcd, etcd2 Etcd, etcd1 Boot, etcd2 Boot, cp1 Kubeadm, cp1 Drain";
+    let changed = "etcd1 Etcd, etcd2 Etcd, etcd1 Boot, etcd2 Boot, cp1 Drain, cp1 Kubeadm";
     assert_eq!(assigned, format!("etcd1 Stage, etcd2 Stage, cp1 Stage, {changed}"));
 }
 
 /// The etcd upgrade guide requires the patch on all members before any member moves to the next minor version.
 #[test]
-fn every_etcd_member_is_patched_before_kubeadm_first_runs() {
-    let mut upgrade_spec = upgrade_spec();
-    let before = etcd_before(upgrade_spec.plan.from, upgrade_spec.plan.kubernetes).expect("3.6 to 3.7");
+fn every_etcd_member_is_patched_before_the_first_reboot() {
+    let upgrade_spec = with_etcd_patch();
+    let before = etcd_before(upgrade_spec.plan.from(), upgrade_spec.plan.kubernetes).expect("3.6 to 3.7");
     assert_eq!(before.to_string(), "3.6.11");
-    upgrade_spec.plan.etcd = Some("3.6.11-0".into());
     let mut members = cluster();
     members.iter_mut().for_each(|member| set_done(member, Done::Staged));
     let assigned = play(&upgrade_spec, &mut members, "cp1").join(", ");
-    assert!(
-        assigned
-            .starts_with("cp2 Etcd, cp3 Etcd, cp1 Etcd, cp2 Kubeadm, cp3 Kubeadm, cp1 Kubeadm, cp2 Drain"),
-        "{assigned}"
-    );
+    assert!(assigned.starts_with("cp2 Etcd, cp3 Etcd, cp1 Etcd, cp2 Drain"), "{assigned}");
     assert!(!assigned.contains("w1 Etcd"), "{assigned}");
 }
 
@@ -229,7 +260,7 @@ fn outside_the_window_tasks_finish_but_none_are_assigned() {
     upgrade_spec.plan.windows = vec!["22:00-04:00".parse().expect("a window")];
     let (noon, night) = (12 * 3600, 23 * 3600);
     assert_eq!(next(&upgrade_spec, &members, "cp1", noon), Next::Actions(Vec::new()));
-    let assign = Action::Assign("cp2".into(), Task::Kubeadm);
+    let assign = Action::Assign("cp2".into(), Task::Drain);
     assert_eq!(next(&upgrade_spec, &members, "cp1", night), Next::Actions(vec![assign]));
     members[1].assignment = Some(Assignment::new("a", 1, Task::Drain, 0));
     assert_eq!(next(&upgrade_spec, &members, "cp1", noon), Next::Actions(vec![Action::Drain("cp2".into())]));
@@ -238,7 +269,7 @@ fn outside_the_window_tasks_finish_but_none_are_assigned() {
 #[test]
 fn same_kubernetes_version_skips_kubeadm() {
     let mut upgrade_spec = upgrade_spec();
-    upgrade_spec.plan.from = upgrade_spec.plan.kubernetes;
+    upgrade_spec.plan.kubernetes = upgrade_spec.plan.from();
     let mut members = cluster();
     members.iter_mut().for_each(|member| set_done(member, Done::Staged));
     let assigned = play(&upgrade_spec, &mut members, "cp3").join(", ");
@@ -252,8 +283,8 @@ fn failure_stops_the_upgrade_until_resumed_and_pause_lets_tasks_finish() {
     members[3].report.as_mut().expect("a report").failed = Some("no space".into());
     assert_eq!(next(&upgrade_spec, &members, "cp1", 0), Next::Stopped("w1: no space".into()));
     upgrade_spec.attempt = 2;
-    let kubeadm = Action::Assign("cp2".into(), Task::Kubeadm);
-    assert_eq!(next(&upgrade_spec, &members, "cp1", 0), Next::Actions(vec![kubeadm]));
+    let drain = Action::Assign("cp2".into(), Task::Drain);
+    assert_eq!(next(&upgrade_spec, &members, "cp1", 0), Next::Actions(vec![drain]));
     members[1].assignment = Some(Assignment::new("a", 2, Task::Drain, 0));
     upgrade_spec.desired_state = DesiredState::Pause;
     assert_eq!(next(&upgrade_spec, &members, "cp1", 0), Next::Actions(vec![Action::Drain("cp2".into())]));
@@ -317,16 +348,14 @@ fn skipped_worker_is_released_and_neither_blocks_nor_gets_a_task() {
     assert_eq!(next(&upgrade_spec, &members, "cp1", 0), Next::Actions(vec![Action::Complete("w1".into())]));
     members[3].assignment = None;
     let assigned = play(&upgrade_spec, &mut members, "cp1").join(", ");
-    assert!(assigned.ends_with("cp2 Drain, cp3 Drain, cp1 Drain, w2 Drain, w3 Drain"), "{assigned}");
+    assert!(assigned.ends_with("cp2 Kubeadm, cp3 Kubeadm, cp1 Kubeadm, w2 Drain, w3 Drain"), "{assigned}");
     assert!(!assigned.contains("w1"), "{assigned}");
     assert_eq!(members[3].state(&upgrade_spec), "skipped");
 }
 
 /// Returns a rollback to the image that [`member`] runs, and a cluster that runs the image [`NEW`].
 fn rollback() -> (UpgradeSpec, Vec<NodeStatus>) {
-    let (mut upgrade_spec, mut members) = (upgrade_spec(), cluster());
-    let plan = &mut upgrade_spec.plan;
-    (plan.image, plan.from, plan.is_rollback) = ("1.36.3-1".into(), plan.kubernetes, true);
+    let (upgrade_spec, mut members) = (rollback_from("v1.36.3"), cluster());
     for member in &mut members {
         member.image = Some(NEW.into());
         set_done(member, Done::Staged);
@@ -359,7 +388,7 @@ fn rollback_finishes_without_a_dead_worker_and_a_worker_that_lacks_the_image() {
         Next::Actions(vec![Action::Assign("cp2".into(), Task::Drain)])
     );
     for at in [0, 1, 2, 5] {
-        members[at].image = Some(upgrade_spec.plan.image.clone());
+        members[at].image = upgrade_spec.plan.image().map(Into::into);
     }
     let late = ROLLBACK_REPORT_SECS + 1;
     assert_eq!(next(&upgrade_spec, &members, "cp1", 0), Next::Actions(Vec::new()));
@@ -437,7 +466,7 @@ fn stop_waits_for_reboots_and_uncordons_the_other_workers() {
 #[test]
 fn stage_only_assigns_nothing_but_the_downloads_of_its_targets() {
     let mut members = Vec::from(["ha1", "cp1", "cp2", "w1", "w2"].map(member));
-    let plan = Plan { etcd: Some("3.6.11-0".into()), ..upgrade_spec().plan };
+    let plan = with_etcd_patch().plan;
     let plan = plan.stage_only(&["ha1", "cp1", "cp2", "w1"].map(String::from));
     let assigned = play(&UpgradeSpec { plan, ..upgrade_spec() }, &mut members, "cp1");
     assert_eq!(assigned, ["ha1 Stage", "cp1 Stage", "cp2 Stage", "w1 Stage"]);

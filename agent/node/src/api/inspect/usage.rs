@@ -123,7 +123,7 @@ fn describe(path: &Path, pods: &[String]) -> Option<String> {
     if parent == Path::new(POD_LOGS) {
         return Some(format!("logs of the pod {}", pod(name)));
     }
-    if parent == Path::new(crate::system::replacements::KUBELET_PODS) {
+    if parent == Path::new("/var/lib/kubelet/pods") {
         let directory = pods.iter().find(|it| it.ends_with(name));
         return Some(format!("emptyDir volumes of the pod {}", directory.map_or(name.into(), |it| pod(it))));
     }

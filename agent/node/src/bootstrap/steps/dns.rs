@@ -7,9 +7,7 @@ use super::ready::{boot_time, renewed_since_boot, runs_since};
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::bootstrap::requests::retry_under_lease;
 use crate::system::api::API_SERVER_DOWN_REMEDY;
-use crate::system::cluster_dns::{
-    MAX_POLL_INTERVAL, RESYNC_PERIOD, evaluate_spread, resync_pods, spread_pods,
-};
+use crate::system::cluster_dns::{MAX_POLL_INTERVAL, evaluate_spread, spread_pods};
 use host::api::admin_client::AdminClient;
 use host::api::dns;
 use host::api::dns::{Answers, Spread, has_upstream, without_upstream};
@@ -49,7 +47,7 @@ impl Reconcile for Dns {
             Self::Available { .. } if init::recorded_bootstrap(cx.host)?.is_none() => {
                 Ok(CheckResult::matches())
             }
-            Self::Available { network_addon } => Ok(match available(cx, &client, network_addon, false) {
+            Self::Available { network_addon } => Ok(match available(cx, &client, network_addon) {
                 Attempt::Ready(remark) => CheckResult::Matches(remark),
                 Attempt::NotYet(reason) | Attempt::Silent(reason) => CheckResult::Differs(reason.text),
                 Attempt::Never(error) => return Err(error),
@@ -60,7 +58,7 @@ impl Reconcile for Dns {
     fn act(&self, cx: &mut Context<'_>) -> Result<Option<String>, StepError> {
         let client = own_api_first(cx)?;
         match *self {
-            Self::Spread => Ok(Some(spread_pods(&client, cx.spec, !cx.completed, cx.waiting))),
+            Self::Spread => Ok(Some(spread_pods(&client, cx.spec, cx.waiting))),
             Self::Available { network_addon } => wait_available(cx, &client, network_addon),
         }
     }
@@ -142,12 +140,7 @@ fn corefile(config_map: &ConfigMap) -> Option<&str> {
     config_map.data.get("Corefile").map(String::as_str)
 }
 
-fn available(
-    cx: &Context<'_>,
-    client: &AdminClient<'_>,
-    network_addon: bool,
-    resync: bool,
-) -> Attempt<Option<String>> {
+fn available(cx: &Context<'_>, client: &AdminClient<'_>, network_addon: bool) -> Attempt<Option<String>> {
     let boot = boot_time(cx.host);
     let name = cx.spec.name.as_str();
     // After a power loss, which may have hit every node, the API still shows stale pod status. Count a pod on
@@ -167,12 +160,7 @@ fn available(
             dns::Dns::Disabled => {
                 return Attempt::Ready(Some("cluster DNS is disabled in the kubeadm configuration".into()));
             }
-            dns::Dns::Unavailable(why) => {
-                if resync {
-                    resync_pods(cx.host, client, &answers);
-                }
-                why
-            }
+            dns::Dns::Unavailable(why) => why,
         },
         Err(error) => return api_unreachable(error),
     };
@@ -219,7 +207,6 @@ fn wait_available(
 ) -> Result<Option<String>, StepError> {
     let (host, spec, completed) = (cx.host, cx.spec, cx.completed);
     let (mut waiting, mut working) = (|_: &str| {}, |_: &str| {});
-    let resync_until = host.now() + RESYNC_PERIOD;
     let waited = wait(
         host,
         RetryPolicy { longest: MAX_POLL_INTERVAL, ..RetryPolicy::seconds(spec.deadlines.ready) },
@@ -227,7 +214,7 @@ fn wait_available(
         || {
             let (waiting, working) = (&mut waiting, &mut working);
             let cx = Context { host, spec, completed, interrupted: false, waiting, working };
-            available(&cx, client, network_addon, !completed && host.now() < resync_until)
+            available(&cx, client, network_addon)
         },
         dns::REMEDY,
     );

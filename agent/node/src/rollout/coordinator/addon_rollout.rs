@@ -41,7 +41,7 @@ impl Coordinator<'_> {
         progress: &mut Progress,
     ) -> Result<Outcome, StepError> {
         let plan = &view.upgrade_state.upgrade_spec.plan;
-        if running(self.host).is_none_or(|image| image.version != plan.image) {
+        if running(self.host).is_none_or(|image| plan.image() != Some(&image.version)) {
             return Ok(Outcome::Finish(Vec::new()));
         }
         let Sample { updated_pods, pending, mut held } = self.sample(view)?;
@@ -56,7 +56,7 @@ impl Coordinator<'_> {
         }
         let cause = format!("an add-on has not rolled out: {first}");
         // A rollback is the last resort, and nothing remains that it could do.
-        if plan.is_rollback {
+        if plan.is_rollback() {
             held.push(cause);
             return Ok(Outcome::Finish(held));
         }

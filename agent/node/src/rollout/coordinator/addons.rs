@@ -26,22 +26,23 @@ impl Coordinator<'_> {
     pub(super) fn update_addons(&self, view: &ClusterView<'_>) -> Result<(), StepError> {
         let plan = &view.upgrade_state.upgrade_spec.plan;
         // The manifests and kubeadm come from the coordinator's own image.
-        if running(self.host).is_none_or(|image| image.version != plan.image) {
+        if running(self.host).is_none_or(|image| plan.image() != Some(&image.version)) {
             return Ok(());
         }
-        if plan.downgrades_kubernetes() {
-            self.downgrade_kubeadm_addons(view)?;
+        if plan.changes_kubernetes() {
+            self.update_kubeadm_addons(view)?;
         }
         self.role.kubernetes.images.addons.iter().try_for_each(|name| self.update_addon(view, name))
     }
 
-    /// Returns kube-proxy and CoreDNS to the previous version, if kubeadm had already upgraded them.
-    fn downgrade_kubeadm_addons(&self, view: &ClusterView<'_>) -> Result<(), StepError> {
+    /// Updates kube-proxy and CoreDNS if they still have the version from before the rollout: in a rollback, or if the
+    /// node that ran `kubeadm upgrade apply` was lost meanwhile.
+    fn update_kubeadm_addons(&self, view: &ClusterView<'_>) -> Result<(), StepError> {
         let plan = &view.upgrade_state.upgrade_spec.plan;
         let template =
             KubeadmAddon::KubeProxy.pod_template(view.client).map_err(retryable)?.unwrap_or_default();
         let image = template["spec"]["containers"][0]["image"].as_str().unwrap_or_default();
-        if !image.ends_with(&format!(":{}", plan.from)) {
+        if !image.ends_with(&format!(":{}", plan.from())) {
             return Ok(());
         }
         let (host, spec, facts) = (self.host, self.spec, &Facts::of_system(self.spec, self.host));

@@ -86,7 +86,7 @@ impl<'a> ClusterView<'a> {
             return update(self.client, &set_host_status(&updated)).map_err(retryable);
         }
         let result = set_assignment(self.client, name, unschedulable, assignment);
-        let is_recovery = self.upgrade_state.upgrade_spec.plan.is_rollback
+        let is_recovery = self.upgrade_state.upgrade_spec.plan.is_rollback()
             || assignment.is_some_and(|it| it.task == Task::Revert);
         if result.is_ok() || !is_recovery {
             return result.map_err(retryable);

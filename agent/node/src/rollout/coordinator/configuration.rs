@@ -24,7 +24,7 @@ impl Coordinator<'_> {
         // Another node may have confirmed an earlier generation without reaching this node.
         peers::sync(host, spec)?;
         view.lock.keep()?;
-        if view.upgrade_state.upgrade_spec.plan.rotation.is_none() {
+        if view.upgrade_state.upgrade_spec.plan.rotation().is_none() {
             rollouts::confirm(host, view.upgrade_state)?;
         }
         let cause = Cause::Apply(&view.upgrade_state.upgrade_spec.plan, view.lock);

@@ -47,7 +47,7 @@ impl HealthGate<'_> {
         };
         if let Some(member) = members.iter().find(has_failed_later) {
             let name = &member.name;
-            let what = if plan.work.is_upgrade() { "runs the new image" } else { "has finished its task" };
+            let what = if plan.changes_image() { "runs the new image" } else { "has finished its task" };
             return Err(format!("{name} {what} and is not Ready; to continue without this worker, run `kindling rollout resume --skip {name}`").into());
         }
         // Check the API server on each control plane Node. If an etcd member has no Node, the etcd check below detects
@@ -57,7 +57,7 @@ impl HealthGate<'_> {
             control_planes.map(|node| self.api_server(node)).collect::<Result<BTreeSet<_>, _>>()?;
         let etcd_hosts = match &self.role.etcd {
             None => addresses,
-            Some(external) if plan.work.is_upgrade() => external.values().copied().collect(),
+            Some(external) if plan.changes_image() => external.values().copied().collect(),
             // The role file may list a member that has been removed, or that has not booted yet.
             Some(_) => {
                 plan.machines.values().filter(|it| it.role == RoleName::Etcd).map(|it| it.address).collect()

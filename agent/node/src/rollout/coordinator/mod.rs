@@ -178,7 +178,7 @@ impl Coordinator<'_> {
         let (client, upgrade_state) = (view.client, view.upgrade_state);
         let upgrade_spec = &upgrade_state.upgrade_spec;
         let plan = &upgrade_spec.plan;
-        if plan.is_rollback {
+        if plan.is_rollback() {
             let fails = |it: &NodeStatus| it.ready && self.gate(&view).has_failing_server(&view, &it.name);
             let failing: Vec<bool> = view.members.iter().map(fails).collect();
             view.members
@@ -188,7 +188,8 @@ impl Coordinator<'_> {
         }
         let (view, now) = (&view, self.host.wall_clock());
         let members = &view.members;
-        if upgrade_state.kubelets != plan.kubernetes && members.iter().all(|member| member.has_new_api(plan))
+        if upgrade_state.kubelets != plan.kubernetes
+            && members.iter().all(|member| member.has_run_kubeadm(plan))
         {
             update(client, &set_max_kubelet_version(plan.kubernetes)).map_err(retryable)?;
         }
@@ -237,7 +238,7 @@ impl Coordinator<'_> {
         {
             let message = format!(
                 "health checks blocked the {} of the next node for {MAX_BLOCKED_MINUTES} minutes: {why}",
-                plan.work.noun()
+                plan.kind().noun()
             );
             return status.end(Phase::Stopped, &message);
         }
@@ -348,7 +349,7 @@ impl Coordinator<'_> {
         let mut notes = Vec::new();
         if upgrade_spec.desired_state != DesiredState::Abort {
             match upgrade_spec.plan.work {
-                Work::Upgrade => {
+                Work::Upgrade(_) | Work::Rollback(_) => {
                     self.update_addons(view)?;
                     match self.await_addons(view, status, progress)? {
                         Outcome::Finish(remarks) => notes = remarks,
@@ -356,12 +357,12 @@ impl Coordinator<'_> {
                         Outcome::Stop(why) => return status.end(Phase::Stopped, &why),
                     }
                 }
-                Work::Apply => {
+                Work::Apply(_) => {
                     if let Err(error) = self.update_cluster_objects(view, status) {
                         return self.retry_or_stop(view, status, &error);
                     }
                 }
-                Work::Reboot | Work::Stage => {}
+                Work::Reboot(_) | Work::Stage(_) => {}
             }
             let left = left_behind(upgrade_spec, &view.members, self.host.wall_clock()).into_iter();
             let left: Vec<String> = left.map(|(name, why)| format!("{name} ({why})")).collect();
@@ -371,7 +372,7 @@ impl Coordinator<'_> {
         }
         let cordoned = view.nodes.iter().filter(|node| node.spec.unschedulable);
         let cordoned: Vec<String> = cordoned.map(|node| node.name().to_owned()).collect();
-        if upgrade_spec.plan.is_rollback && !cordoned.is_empty() {
+        if upgrade_spec.plan.is_rollback() && !cordoned.is_empty() {
             notes.push(format!(
                 "still cordoned: {}; run `kubectl uncordon NODE` if that is not intended",
                 short_list(&cordoned)

@@ -7,17 +7,15 @@ use std::time::Duration;
 
 use super::cluster_view::ClusterView;
 use super::probe::{self, Outcome, Probe};
-use crate::system::cluster_dns::RESYNC_PERIOD;
 use host::api::objects::{DaemonSet, Node, Pod};
 use host::api::read::Reader;
 use host::api::upgrade::{set_has_network, update};
-use host::api::write::Writer;
 use host::kube::KubeError;
 use model::config::change::Class;
 use model::role::Kubernetes;
 use model::text::hidden::short;
 use model::text::output::short_list;
-use model::upgrade::{Assignment, Baseline, Check, HEALTH_TIMEOUT_MINUTES, Work};
+use model::upgrade::{Assignment, Baseline, Check, HEALTH_TIMEOUT_MINUTES, Kind};
 
 /// How long the probe may fail before a node's upgrade until the node's network counts as already broken.
 const BASELINE_TIMEOUT: Duration = Duration::from_secs(90);
@@ -26,14 +24,12 @@ const BASELINE_TIMEOUT: Duration = Duration::from_secs(90);
 const STABLE_TIME: Duration = Duration::from_secs(10);
 /// How long an upgraded node may take to report its new faults. The new image may have an agent that never does.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(120);
-const RESYNC_INTERVAL: Duration = Duration::from_millis(1500);
 
 /// The progress of the checks on one node. A new coordinator starts the checks again.
 pub struct NodeChecks {
     /// The monotonic time at which the checks started.
     started: Duration,
     probe: Probe,
-    next_resync: Duration,
     /// The IDs of the DaemonSets' ready containers, and the time since which that set has been unchanged.
     containers: Option<(BTreeSet<String>, Duration)>,
 }
@@ -48,7 +44,7 @@ pub enum Verdict {
 
 impl NodeChecks {
     pub fn new(started: Duration) -> Self {
-        Self { started, next_resync: started, probe: Probe::default(), containers: None }
+        Self { started, probe: Probe::default(), containers: None }
     }
 
     /// Determines what works on `node`. The inner error says what the node's upgrade is waiting for.
@@ -84,7 +80,7 @@ impl NodeChecks {
 
     /// Determines whether a new pod on `node` reaches cluster DNS and a Service. The inner error says what the check is
     /// waiting for. `has_known_fault` is whether the plan reported an unhealthy DaemonSet pod on this node.
-    pub fn has_network(
+    fn has_network(
         &mut self,
         view: &ClusterView<'_>,
         node: &Node,
@@ -126,7 +122,7 @@ impl NodeChecks {
                 // The text comes from the node, and every node polls the status that shows it.
                 Some(format!("the node reports {}", short(short_list(new))))
             }
-            Some(Check::Pending) if !plan.work.is_upgrade() || elapsed < REPORT_TIMEOUT => {
+            Some(Check::Pending) if !plan.changes_image() || elapsed < REPORT_TIMEOUT => {
                 Some("the node has not reported its faults yet".into())
             }
             _ => None,
@@ -142,10 +138,10 @@ impl NodeChecks {
         } else {
             Verdict::Harmed(format!(
                 "unhealthy for {minutes} minutes {}: {}",
-                match plan.work {
-                    Work::Upgrade | Work::Stage => "with the new image",
-                    Work::Apply => "with the new configuration",
-                    Work::Reboot => "after its reboot",
+                match plan.kind() {
+                    Kind::Upgrade | Kind::Stage => "with the new image",
+                    Kind::Apply => "with the new configuration",
+                    Kind::Reboot => "after its reboot",
                 },
                 short_list(&faults)
             ))
@@ -167,12 +163,8 @@ impl NodeChecks {
         // A pod that starts before the pod network fails, and the kubelet retries it only after 10 to 15 s. The probe
         // therefore waits for the DaemonSets.
         let has_restarted = |pod: &Pod| pod.is_available() && !pod.predates(assignment.since);
-        let starting = baseline.daemon_sets.iter().filter_map(|name| pods.get(name).copied());
-        let starting = Vec::from_iter(starting.filter(|pod| !has_restarted(pod)));
-        let can_probe = faults.is_empty() || starting.is_empty();
-        if view.upgrade_state.upgrade_spec.plan.class_of(node.name()) == Class::Reboot {
-            self.resync(view, &starting);
-        }
+        let mut present = baseline.daemon_sets.iter().filter_map(|name| pods.get(name).copied());
+        let can_probe = faults.is_empty() || present.all(has_restarted);
         if baseline.network
             && can_probe
             && let Outcome::Pending(why) = self.probe.advance(view.client, node, kubernetes)?
@@ -180,22 +172,6 @@ impl NodeChecks {
             faults.push(format!("a new pod has not reached cluster DNS and a Service: {why}"));
         }
         Ok(faults)
-    }
-
-    /// Ends the backoff of pods that the kubelet has tried to start before the pod network.
-    fn resync(&mut self, view: &ClusterView<'_>, pods: &[&Pod]) {
-        let host = view.client.host();
-        if host.now() < self.next_resync || host.now() > self.started + RESYNC_PERIOD {
-            return;
-        }
-        self.next_resync = host.now() + RESYNC_INTERVAL;
-        for pod in pods {
-            if let Err(error) =
-                view.client.resync_pod(pod.namespace(), pod.name(), &host.wall_clock().to_string())
-            {
-                log::debug!("cannot resync the pod {}: {error}", pod.name());
-            }
-        }
     }
 
     /// Returns a message for each DaemonSet of the baseline that has no stable, ready pod on `node`.

@@ -66,8 +66,10 @@ impl Probe {
         let Some(pod) = client.find_object::<Pod>(Some(KUBE_SYSTEM), &name)? else {
             return Ok(Outcome::Pending("the probe pod was deleted".into()));
         };
+        // The kubelet sets the phase only after it has removed the pod's network, which takes seconds.
+        let mut ended = pod.status.container_statuses.iter().filter_map(|it| it.state.terminated.as_ref());
         match pod.status.phase {
-            Phase::Succeeded => {
+            phase if phase == Phase::Succeeded || ended.any(|it| it.exit_code == 0) => {
                 self.has_passed = true;
                 delete_pods(client, Some(node.name()))?;
                 return Ok(Outcome::Passed);

@@ -19,7 +19,7 @@ use host::retry::Reason;
 use model::config::change::{Class, Outage};
 use model::role::types::{ProxyKind, RoleName};
 use model::text::output::short_list;
-use model::upgrade::{Action, Assignment, Baseline, Done, Task, UpgradeSpec, Work};
+use model::upgrade::{Action, Assignment, Baseline, Done, Kind, Task, UpgradeSpec};
 
 /// How long the nodes may take to acknowledge an API server shutdown or an etcd leadership transfer.
 ///
@@ -73,7 +73,7 @@ impl Coordinator<'_> {
         match task {
             // Staging does not disrupt the cluster.
             Task::Stage => return Ok(()),
-            _ if plan.is_rollback || task == Task::Revert => gate.check_rollback(view, name, task)?,
+            _ if plan.is_rollback() || task == Task::Revert => gate.check_rollback(view, name, task)?,
             _ => gate.check(&view.nodes, &view.members, plan)?,
         }
         if task == Task::Drain { gate.check_component_leaders() } else { Ok(()) }
@@ -106,7 +106,7 @@ impl Coordinator<'_> {
                 self.spec,
                 name,
                 "Draining",
-                &format!("draining {name} for the {}", view.upgrade_state.upgrade_spec.plan.work.noun()),
+                &format!("draining {name} for the {}", view.upgrade_state.upgrade_spec.plan.kind().noun()),
             );
         }
         Ok(Step::Done)
@@ -120,23 +120,15 @@ impl Coordinator<'_> {
         task: Task,
         progress: &mut Progress,
     ) -> Result<Result<Option<Baseline>, String>, StepError> {
-        let (state, kubernetes) = (view.upgrade_state, &self.role.kubernetes);
-        let plan = &state.upgrade_spec.plan;
+        let plan = &view.upgrade_state.upgrade_spec.plan;
         let is_disruptive =
             task == Task::Drain || (task == Task::Apply && plan.class_of(name) > Class::Reload);
-        // Probe once before kubeadm too, so that a network fault that kubeadm causes does not count as an old fault.
-        let is_needed = is_disruptive || (task == Task::Kubeadm && !state.has_network);
-        let Some(node) = view.node(name).filter(|_| is_needed && !plan.is_rollback) else {
+        let Some(node) = view.node(name).filter(|_| is_disruptive && !plan.is_rollback()) else {
             return Ok(Ok(None));
         };
         let key = (name.to_owned(), None);
         let checks = progress.checks.entry(key.clone()).or_insert_with(|| NodeChecks::new(self.host.now()));
-        let baseline = match task {
-            Task::Drain | Task::Apply => {
-                checks.baseline(view, node, kubernetes).map_err(retryable)?.map(Some)
-            }
-            _ => checks.has_network(view, node, kubernetes, false).map_err(retryable)?.map(|_| None),
-        };
+        let baseline = checks.baseline(view, node, &self.role.kubernetes).map_err(retryable)?.map(Some);
         if baseline.is_ok() {
             progress.checks.remove(&key);
         }
@@ -265,13 +257,13 @@ impl Coordinator<'_> {
             force: plan.force_drain.contains(name),
         };
         // The kubelet of a failed node may never confirm that its pods have terminated, so a rollback does not wait.
-        let remaining = if plan.is_rollback && (!node.is_ready() || view.member(name).has_failing_server) {
+        let remaining = if plan.is_rollback() && (!node.is_ready() || view.member(name).has_failing_server) {
             Vec::new()
         } else {
             let key = (name.to_owned(), assignment.since);
             let is_first_poll = !progress.drains.contains_key(&key);
             let drain = progress.drains.entry(key).or_default();
-            drain.is_repair = plan.is_rollback;
+            drain.is_repair = plan.is_rollback();
             let remaining =
                 drain.advance(view.client.host(), view.client, node, options).map_err(retryable)?;
             // The nodes acknowledge while the pods terminate. Try only once: each attempt to transfer etcd's
@@ -303,13 +295,13 @@ impl Coordinator<'_> {
     /// Confirms the configuration of a healthy node, or completes the node's task in any other kind of work.
     fn accept(&self, view: &ClusterView<'_>, name: &str) -> Result<Step, StepError> {
         let plan = &view.upgrade_state.upgrade_spec.plan;
-        if !plan.work.is_upgrade() && self.gate(view).has_failing_server(view, name) {
+        if !plan.changes_image() && self.gate(view).has_failing_server(view, name) {
             return Ok(Step::Waiting(format!("{name}: the API server or the etcd member is not ready")));
         }
-        if plan.work != Work::Apply {
+        if plan.kind() != Kind::Apply {
             return self.complete(view, name).map(|()| Step::Done);
         }
-        if let Some(target) = plan.targets.get(name).filter(|target| !target.edit.is_empty()) {
+        if let Some(target) = plan.targets().get(name).filter(|target| !target.edit.is_empty()) {
             edit_node(view.client, name, &target.edit).map_err(retryable)?;
         }
         self.continue_with(view, name, Task::Confirm, None)
@@ -319,26 +311,26 @@ impl Coordinator<'_> {
     /// and stops the rollout.
     fn verify(&self, view: &ClusterView<'_>, name: &str, progress: &mut Progress) -> Result<Step, StepError> {
         let assignment = view.assignment_of(name);
-        let work = view.upgrade_state.upgrade_spec.plan.work;
+        let work = view.upgrade_state.upgrade_spec.plan.kind();
         let key = (name.to_owned(), Some(assignment.since));
         let checks = progress.checks.entry(key).or_insert_with(|| NodeChecks::new(self.host.now()));
         match checks.verify(view, name, &self.role.kubernetes).map_err(retryable)? {
             Verdict::Healthy => self.accept(view, name),
             Verdict::Pending(why) => Ok(Step::Waiting(format!("{name}: {why}"))),
             // A load balancer or an external etcd node has no signed record of its previous image.
-            Verdict::Harmed(why) if work != Work::Apply && view.node(name).is_none() => Ok(Step::Failed {
+            Verdict::Harmed(why) if work != Kind::Apply && view.node(name).is_none() => Ok(Step::Failed {
                 node: name.to_owned(),
                 why: format!("{name}: {why}; run `kindling node status {name}`"),
             }),
             // A reboot cannot be undone. The node keeps its task, so that a resumed rollout checks it again first.
-            Verdict::Harmed(why) if work == Work::Reboot => Ok(Step::Failed {
+            Verdict::Harmed(why) if work == Kind::Reboot => Ok(Step::Failed {
                 node: name.to_owned(),
                 why: format!(
                     "{name}: {why}; the node stays cordoned until the rollout is resumed or aborted, unless pods can run nowhere else"
                 ),
             }),
             Verdict::Harmed(why) => {
-                if work.is_upgrade()
+                if work == Kind::Upgrade
                     && let Err(reason) = self.check_health(view, name, Task::Revert)
                 {
                     let blocker = reason.text;

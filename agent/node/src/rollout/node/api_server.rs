@@ -7,37 +7,22 @@ use host::Host;
 use host::api::admin_client::administrator;
 use host::api::read::{OneServer, Reader};
 use host::error::StepError;
-use host::kube::{KubeError, Server};
+use host::kube::Server;
 use host::retry::{Attempt, RetryPolicy, wait};
 use model::ports::API_SERVER;
-use model::role::types::KubernetesVersion;
 use model::role::{ControlPlaneRole, NodeSpec};
 
 const START_TIMEOUT_SECS: u64 = 600;
 
-/// Waits until this node's API server is ready and, if `wanted` is set, runs that version.
-pub fn wait_until_ready(
-    host: &dyn Host,
-    spec: &NodeSpec,
-    role: &ControlPlaneRole,
-    wanted: Option<KubernetesVersion>,
-) -> Result<(), StepError> {
+/// Waits until this node's API server is ready.
+pub fn wait_until_ready(host: &dyn Host, spec: &NodeSpec, role: &ControlPlaneRole) -> Result<(), StepError> {
     let api = OneServer {
         host,
         server: Server::at(&spec.ca, spec.address(), API_SERVER),
         credentials: administrator(host, spec, role)?,
         timeout: Duration::from_secs(5),
     };
-    let attempt = || {
-        let not_ready = |error: KubeError| format!("the API server is not ready: {error}");
-        let git_version = api.version().map_err(not_ready)?;
-        if let Some(wanted) = wanted.filter(|it| KubernetesVersion::of_program(&git_version) != Some(*it)) {
-            return Err(format!(
-                "the API server has not restarted with version {wanted} yet: it is still running version {git_version}"
-            ));
-        }
-        api.check_ready().map_err(not_ready)
-    };
+    let attempt = || api.check_ready().map_err(|error| format!("the API server is not ready: {error}"));
     let remedy = "run `kindling node containers NODE` and `kindling node logs NODE --container kube-apiserver` to find out why the API server does not start";
     wait(host, RetryPolicy::quick(START_TIMEOUT_SECS), &mut log_wait, || Attempt::from(attempt()), remedy)
 }

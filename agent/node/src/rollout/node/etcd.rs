@@ -3,15 +3,15 @@
 //! This step prepares for a minor upgrade of etcd, which etcd supports only from a sufficiently recent patch version.
 
 use crate::system::api::log_wait;
-use crate::system::replacements::Replacements;
-use crate::system::static_pods::restart_api_server;
+use crate::system::static_pods::stop_control_plane;
+use crate::system::systemd::{self, Action};
 use crate::system::{files, manifest};
 use host::api::etcd::Etcd;
 use host::error::StepError;
 use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Host, read_text};
 use model::file_spec::FileSpec;
-use model::paths::ETCD_MANIFEST;
+use model::paths::{ETCD_MANIFEST, unit};
 use model::role::etcd_version::EtcdVersion;
 use model::role::{ControlPlaneRole, NodeSpec};
 
@@ -34,7 +34,9 @@ pub fn upgrade(
     }
     let before = read_text(host, ETCD_MANIFEST)?.unwrap_or_default();
     let wanted = EtcdVersion::read(tag);
-    let Some(((version, text), wanted)) = manifest::with_etcd(&before, tag).zip(wanted) else {
+    let (Some(version), Some(wanted), Some((_, text))) =
+        (manifest::etcd_version(&before), wanted, manifest::with_tag(&before, tag))
+    else {
         return Err(StepError::permanent(
             format!("cannot determine the etcd version from {ETCD_MANIFEST}"),
             "the etcd image needs a version tag such as 3.6.8-0. Check `imageTag` with `kubectl -n kube-system edit configmap kubeadm-config`. To regenerate the manifest, replace the node's disk with a fresh copy of the cluster's current image, and boot the node with a seed from `kindling render --node NODE`. If this is the only control plane node, first run `kindling snapshot fetch`, and restore that snapshot afterwards",
@@ -45,16 +47,23 @@ pub fn upgrade(
         return wait_until_healthy(host, &etcd, spec, &|_| true).map(|_| ());
     }
     log::info!("upgrading etcd from {version} to {wanted}");
-    let replacements = Replacements::watch(host, spec);
-    files::write(host, &FileSpec::secret(ETCD_MANIFEST, text))?;
-    host.sync();
-    replacements.finish(&|_| restart_api_server(host, spec));
+    replace_manifest(host, text)?;
     wait_until_healthy(host, &etcd, spec, &|version| version >= wanted).map(|_| ()).inspect_err(|_| {
         // Reverting is safe because both patch versions use the same data format.
-        if let Err(error) = files::write(host, &FileSpec::secret(ETCD_MANIFEST, before)) {
+        if let Err(error) = replace_manifest(host, before) {
             log::error!("{error}");
         }
     })
+}
+
+/// Restarts the control plane with another etcd manifest, in the same order as a reboot. An API server cannot finish its
+/// requests without its etcd member, and the kubelet would wait for those requests before it starts the new member.
+fn replace_manifest(host: &dyn Host, text: String) -> Result<(), StepError> {
+    host.run(&systemd::command(Action::Stop, unit::KUBELET))?;
+    let replaced =
+        stop_control_plane(host).and_then(|()| files::write(host, &FileSpec::secret(ETCD_MANIFEST, text)));
+    host.run(&systemd::command(Action::Start, unit::KUBELET))?;
+    replaced.map(drop)
 }
 
 /// Waits until this node's etcd member has quorum and its version satisfies the predicate `accepts`. Returns the

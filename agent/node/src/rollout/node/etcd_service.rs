@@ -26,22 +26,22 @@ use host::{Command, Host, exists};
 use model::paths::{ETCD_PATCHES, FETCHED, OTHER_SLOTS_ETCD, UPGRADE_BOOTED, unit};
 use model::role::NodeSpec;
 use model::role::etcd_version::EtcdVersion;
-use model::upgrade::Plan;
+use model::upgrade::Update;
 
 /// The file name in [`ETCD_PATCHES`] of a downloaded etcd binary that is not in use yet.
 const STAGED: &str = "staged";
 
 /// Copies the etcd binary from the downloaded OS image update to [`ETCD_PATCHES`], for [`upgrade`] to install later.
-/// The copy is skipped if this node's etcd member already runs at least the patch version that `plan` requires.
+/// The copy is skipped if this node's etcd member already runs at least the patch version that `update` requires.
 ///
 /// Fails if the binary is needed but missing from the update.
-pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
+pub fn stage(host: &dyn Host, spec: &NodeSpec, update: &Update) -> Result<(), StepError> {
     let Some(role) = spec.etcd() else { return Ok(()) };
     let (directory, in_use) = (Path::new(ETCD_PATCHES), in_use(host)?);
     let names = host.list(directory).map_err(|error| StepError::file("read", directory, &error))?;
     let mut obsolete = names.iter().map(|name| directory.join(name)).filter(|path| *path != in_use);
     obsolete.try_for_each(|path| files::remove(host, path))?;
-    let Some(wanted) = wanted(plan) else { return Ok(()) };
+    let Some(wanted) = wanted(update) else { return Ok(()) };
     let version = wait_until_healthy(host, &Etcd::new(host, &role.authority())?, spec, &|_| true)?;
     if version >= wanted {
         return Ok(());
@@ -64,8 +64,8 @@ pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
 /// healthy again.
 ///
 /// If the member does not become healthy, it is restarted with the etcd binary of the running OS image.
-pub fn upgrade(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
-    let Some((role, wanted)) = spec.etcd().zip(wanted(plan)) else { return Ok(()) };
+pub fn upgrade(host: &dyn Host, spec: &NodeSpec, update: &Update) -> Result<(), StepError> {
+    let Some((role, wanted)) = spec.etcd().zip(wanted(update)) else { return Ok(()) };
     let etcd = Etcd::new(host, &role.authority())?;
     let wait_for_version = || wait_until_healthy(host, &etcd, spec, &|version| version >= wanted).map(|_| ());
     let (staged, in_use) = (Path::new(ETCD_PATCHES).join(STAGED), in_use(host)?);
@@ -124,8 +124,8 @@ pub fn ensure_etcd_version(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepE
     files::remove(host, copy)
 }
 
-fn wanted(plan: &Plan) -> Option<EtcdVersion> {
-    EtcdVersion::read(plan.etcd.as_ref()?)
+fn wanted(update: &Update) -> Option<EtcdVersion> {
+    EtcdVersion::read(update.etcd.as_ref()?)
 }
 
 fn in_use(host: &dyn Host) -> Result<PathBuf, StepError> {

@@ -1,4 +1,4 @@
-//! Saves the kubelet's configuration before an upgrade, and restores it if the node boots the previous image again.
+//! Saves a worker's kubelet configuration before an upgrade, and restores it if the node boots the previous image again.
 //!
 //! Both A/B image slots share /var, where the kubelet's flags and checkpoints are stored. A kubelet exits if those
 //! files were written for another Kubernetes version (<https://github.com/kubernetes/kubernetes/issues/139069>). If the
@@ -10,14 +10,13 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::kubeadm::{record_version, recorded_version};
-use super::kubelet_files;
 use crate::system::files;
 use crate::system::image::running;
 use crate::system::systemd::{self, Action};
 use host::error::StepError;
 use host::{Host, read_text};
 use model::file_spec::FileSpec;
-use model::paths::{KUBELET_CONFIG, SLOT_KEPT, unit};
+use model::paths::{KUBEADM_FLAGS, KUBELET_CONFIG, KUBELET_INSTANCE_CONFIG, SLOT_KEPT, unit};
 use model::role::types::KubernetesVersion;
 
 /// The names of the kubelet's checkpoint files for pod resources. The files are in the same directory as the kubelet's
@@ -70,11 +69,11 @@ pub fn save(host: &dyn Host) -> Result<(), StepError> {
     if load(host)?.is_some() {
         return Ok(());
     }
-    let saved = SavedKubeletState {
-        image: image(host),
-        kubernetes: recorded_version(host)?,
-        files: kubelet_files::read(host)?,
-    };
+    let mut files = BTreeMap::new();
+    for path in [KUBELET_CONFIG, KUBELET_INSTANCE_CONFIG, KUBEADM_FLAGS] {
+        files.extend(read_text(host, path)?.map(|text| (path.to_owned(), text)));
+    }
+    let saved = SavedKubeletState { image: image(host), kubernetes: recorded_version(host)?, files };
     let text = serde_json::to_string(&saved).expect("the saved kubelet state should serialize to JSON");
     files::write(host, &FileSpec::secret(SLOT_KEPT, text)).map(|_| ())
 }
@@ -94,11 +93,22 @@ pub fn restore_slot(host: &dyn Host) -> Result<(), StepError> {
 
 fn restore(host: &dyn Host, saved: SavedKubeletState) -> Result<(), StepError> {
     for (path, text) in saved.files {
-        kubelet_files::restore(host, &path, text)?;
+        replace(host, &path, text)?;
     }
-    for name in CHECKPOINTS {
-        files::remove(host, Path::new(KUBELET_CONFIG).with_file_name(name))?;
-    }
+    remove_checkpoints(host)?;
     record_version(host, saved.kubernetes)?;
     files::remove(host, SLOT_KEPT)
+}
+
+pub(super) fn remove_checkpoints(host: &dyn Host) -> Result<(), StepError> {
+    CHECKPOINTS
+        .iter()
+        .try_for_each(|name| files::remove(host, Path::new(KUBELET_CONFIG).with_file_name(name)))
+}
+
+/// Replaces the contents of one of the kubelet's files, and keeps its mode.
+pub(super) fn replace(host: &dyn Host, path: &str, text: String) -> Result<(), StepError> {
+    let path = Path::new(path);
+    let mode = host.mode(path).map_err(|error| StepError::file("read", path, &error))?;
+    files::write(host, &FileSpec { mode: mode.unwrap_or(0o600), ..FileSpec::secret(path, text) }).map(drop)
 }

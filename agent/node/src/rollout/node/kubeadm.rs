@@ -1,22 +1,24 @@
-//! Runs `kubeadm upgrade` on this node, using the kubeadm binary from the new image.
-//!
-//! kubeadm updates the kubelet's configuration and, on a control plane node, the manifests and certificates.
+//! Runs `kubeadm upgrade` on this node.
 
 use std::path::Path;
 
-use super::{api_server, manifests};
-use crate::system::api::{API_RETRY_SECS, api_error, log_wait, retry_api};
+use super::api_server;
+use super::version_switch::{self, Rendered};
+use crate::system::api::{API_RETRY_SECS, log_wait, retry_api};
+use crate::system::config::preview::differing_kubelet_fields;
 use crate::system::disk_space::{MIN_FREE_PERCENT, Space, size_of};
 use crate::system::facts::Facts;
 use crate::system::kubeadm_upgrade::{Upgrade, cluster_version};
+use crate::system::systemd::{self, Action};
 use crate::system::{addon_settings, files};
 use host::api::admin_client::AdminClient;
-use host::api::kept;
 use host::error::StepError;
 use host::retry::{Attempt, RetryPolicy, wait};
 use host::{Host, read_text};
 use model::file_spec::FileSpec;
-use model::paths::{ACCEPTED_ROLE_FILE, ETCD_DATA, KUBEADM_COPIES, ROLE_FILE, UPGRADING};
+use model::paths::{
+    ACCEPTED_ROLE_FILE, ETCD_DATA, KUBEADM_COPIES, KUBELET_CONFIG, ROLE_FILE, UPGRADING, unit,
+};
 use model::role::types::KubernetesVersion;
 use model::role::{NodeSpec, RoleFile};
 use model::text::input::Source;
@@ -42,65 +44,73 @@ const FAILED_REQUEST: [&str; 9] = [
     "etcdserver: leader changed",
 ];
 
-/// Runs the new image's `kubeadm upgrade` on this node, and records the new Kubernetes version in the role file. Safe
-/// to repeat.
-pub fn upgrade(host: &dyn Host, spec: &NodeSpec, facts: &Facts, plan: &Plan) -> Result<(), StepError> {
-    let applies = match spec.control_plane() {
-        None => false,
-        Some(role) => {
-            manifests::restore_manifests(host)?;
-            // The task may be repeated after kubeadm has finished. Do not back up the new manifests in that case.
-            let before = recorded_version(host)?;
-            if before != plan.kubernetes {
-                manifests::back_up(host, before)?;
-            }
-            let client = AdminClient::new(host, spec, role)?;
-            retry_api(host, || {
-                let applies = cluster_version(&client)? < plan.kubernetes;
-                if applies {
-                    kept::keep(&client).map_err(api_error)?;
-                }
-                Ok(applies)
-            })?
-        }
-    };
-    files::write(host, &FileSpec::public(UPGRADING, "by kubeadm\n"))?;
-    // The first control plane node runs `upgrade apply`, which also updates the cluster-wide configuration.
-    let subcommand: &[&str] = if applies { &["apply", "--yes"] } else { &["node"] };
-    let program = &["kindling-slot", "run", "kubeadm"];
-    let upgrade = Upgrade { host, spec, facts, to: plan.kubernetes, program };
-    let run = |skip_phases: &[&str]| {
-        let attempt = || match upgrade.run(subcommand, skip_phases) {
-            Ok(()) => Attempt::Ready(()),
-            Err(error)
-                if HEALTH_CHECKS.iter().chain(&FAILED_REQUEST).any(|text| error.cause.contains(text)) =>
-            {
-                Attempt::not_yet(error.cause)
-            }
-            Err(error) => Attempt::Never(error),
-        };
-        let remedy = "run `kindling status` and fix the problems that it reports. Also check that the cluster can run a new pod, because kubeadm's preflight checks start one";
-        wait(host, RetryPolicy::seconds(API_RETRY_SECS), &mut log_wait, attempt, remedy)
-    };
-    match spec.control_plane() {
-        Some(role) => {
-            // On the last control plane node, kubeadm also replaces CoreDNS and kube-proxy.
-            addon_settings::preserve(&AdminClient::new(host, spec, role)?, &plan.id, run)?;
-            // kubeadm checks only that the pod's phase is Running, which is also true of a crashing API server.
-            if let Err(error) = api_server::wait_until_ready(host, spec, role, Some(plan.kubernetes)) {
-                manifests::restore_kubernetes_components(host)?;
-                return Err(StepError {
-                    cause: format!("{}; the previous manifests were restored", error.cause),
-                    ..error
-                });
-            }
-        }
-        None => run(&[])?,
+/// Updates a worker's kubelet configuration with the staged image's kubeadm, and records the new version in the role
+/// file. Safe to repeat.
+pub fn upgrade_worker(
+    host: &dyn Host,
+    spec: &NodeSpec,
+    facts: &Facts,
+    to: KubernetesVersion,
+) -> Result<(), StepError> {
+    files::write(host, &FileSpec::public(UPGRADING, "node"))?;
+    run(&Upgrade { host, spec, facts, to, program: &["kindling-slot", "run", "kubeadm"] }, &["node"], &[])?;
+    host.sync();
+    record_version(host, to)?;
+    files::remove(host, UPGRADING)
+}
+
+/// Runs `kubeadm upgrade` on a control plane node that has booted the new image. Safe to repeat.
+///
+/// kubeadm finds the manifests that it would write, and restarts nothing, unless an operator has edited its ConfigMap.
+pub fn upgrade_control_plane(
+    host: &dyn Host,
+    spec: &NodeSpec,
+    facts: &Facts,
+    plan: &Plan,
+) -> Result<(), StepError> {
+    let Some(role) = spec.control_plane() else { return Ok(()) };
+    version_switch::restore_manifests(host)?;
+    check_disk_space(host, spec)?;
+    let client = AdminClient::new(host, spec, role)?;
+    // The first node runs `upgrade apply`. That command sets the cluster's version before it has finished.
+    let applies = retry_api(host, || cluster_version(&client))? < plan.kubernetes
+        || read_text(host, UPGRADING)?.is_some_and(|it| it == "apply");
+    files::write(host, &FileSpec::public(UPGRADING, if applies { "apply" } else { "node" }))?;
+    let kubelet_config = || read_text(host, KUBELET_CONFIG).map(Option::unwrap_or_default);
+    let before = kubelet_config()?;
+    let upgrade = Upgrade { host, spec, facts, to: plan.kubernetes, program: &["kubeadm"] };
+    if applies {
+        addon_settings::preserve(&client, &plan.id, |removed| run(&upgrade, &["apply", "--yes"], removed))?;
+    } else {
+        run(&upgrade, &["node"], &["addon"])?;
+    }
+    // kubeadm checks only that the pod's phase is Running, which is also true of a crashing API server.
+    if let Err(error) = api_server::wait_until_ready(host, spec, role) {
+        Rendered::new(host, plan.kubernetes)?.write_kubernetes_manifests()?;
+        return Err(StepError {
+            cause: format!("{}; the previous manifests were restored", error.cause),
+            ..error
+        });
+    }
+    if !differing_kubelet_fields(&before, &kubelet_config()?).is_empty() {
+        host.run(&systemd::command(Action::Restart, unit::KUBELET))?;
     }
     host.sync();
     remove_etcd_backups(host)?;
     record_version(host, plan.kubernetes)?;
     files::remove(host, UPGRADING)
+}
+
+fn run(upgrade: &Upgrade<'_>, subcommand: &[&str], skip_phases: &[&str]) -> Result<(), StepError> {
+    let attempt = || match upgrade.run(subcommand, skip_phases) {
+        Ok(()) => Attempt::Ready(()),
+        Err(error) if HEALTH_CHECKS.iter().chain(&FAILED_REQUEST).any(|text| error.cause.contains(text)) => {
+            Attempt::not_yet(error.cause)
+        }
+        Err(error) => Attempt::Never(error),
+    };
+    let remedy = "run `kindling status` and fix the problems that it reports. Also check that the cluster can run a new pod, because kubeadm's preflight checks start one";
+    wait(upgrade.host, RetryPolicy::seconds(API_RETRY_SECS), &mut log_wait, attempt, remedy)
 }
 
 /// Fails if kubeadm's backup of the etcd data would fill /var. First removes the backups that failed runs have left.

@@ -1,11 +1,4 @@
-//! Performs this node's upgrade tasks. The upgrade coordinator, which runs on one control plane node, assigns these
-//! tasks:
-//!
-//! 1. Stage the new image: download it and write it to the inactive slot (A/B partition).
-//! 2. Upgrade etcd to a newer patch version.
-//! 3. Run `kubeadm upgrade`.
-//! 4. Reboot into the new image.
-//! 5. Reboot into the previous image, if the node fails its health checks.
+//! Performs the tasks that the coordinator assigns to this node. Each kind of [`Work`] has its own function.
 //!
 //! The node acts only on a plan and an assignment that an administrator has signed ([`model::order`]).
 
@@ -15,15 +8,14 @@ pub mod etcd_service;
 pub mod fallback;
 pub mod host_report;
 pub mod kubeadm;
-mod kubelet;
-mod kubelet_files;
-pub mod manifests;
 mod new_faults;
 mod other_work;
 mod reboot;
-pub mod rollback;
+mod rollback;
 pub mod stage;
 pub mod traffic;
+mod upgrade;
+pub mod version_switch;
 
 use std::any::Any;
 use std::time::Duration;
@@ -34,12 +26,10 @@ use super::etcd_leader;
 use super::state::{self, POLL_INTERVAL, upgrade_state};
 use crate::system::api::{API_RETRY_SECS, API_UNAVAILABLE_REMEDY, log_wait};
 use crate::system::config::trial;
+use crate::system::events;
 use crate::system::facts::Facts;
 use crate::system::image::running;
-use crate::system::snapshots::retention;
-use crate::system::snapshots::take::Snapshotter;
 use crate::system::systemd::{self, Action};
-use crate::system::{events, update_files};
 use host::api::admin_client::AdminClient;
 use host::api::objects::Node;
 use host::api::read::Reader;
@@ -53,9 +43,7 @@ use model::image::VERSION_LABEL;
 use model::order::{Invalid, Verifier};
 use model::paths::unit;
 use model::role::{NodeSpec, Role};
-use model::upgrade::{
-    Assignment, Done, NO_ROLLBACK_REMEDY, NodeStatus, Phase, Plan, REPORT, Report, Task, UpgradeSpec, Work,
-};
+use model::upgrade::{Assignment, Done, NodeStatus, Phase, Plan, REPORT, Report, Task, UpgradeSpec, Work};
 
 /// The remedy for an upgrade plan that fails verification.
 pub const UNVERIFIED_PLAN_REMEDY: &str = "if the admin certificate has expired, run `kindling secrets renew` and `kindling rollout resume`. Otherwise, run `kindling rollout abort`, then start the upgrade again with the current `kindling`";
@@ -96,7 +84,7 @@ impl NodeUpgrader<'_> {
                 if upgrade_state.phase != Phase::Running || applying.is_some_and(|id| id != plan.id) {
                     return false;
                 }
-                applying = (plan.work == Work::Apply).then(|| plan.id.clone());
+                applying = plan.apply().map(|_| plan.id.clone());
                 etcd_leader::pause_apiserver(self.host, self.spec, &upgrade_state);
                 let polled = self.own_node().and_then(|own| {
                     node = own;
@@ -135,87 +123,47 @@ impl NodeUpgrader<'_> {
         let plan = &upgrade_spec.plan;
         let member = self.member(upgrade_state, node);
         self.report_new_faults(plan, &member)?;
-        if !plan.work.is_upgrade() {
-            return self.act_on_other_work(upgrade_state, &member);
-        }
-        let (done, has_image) = (member.done(plan), member.runs_target_image(plan));
-        let must_revert = member.assignment(plan).is_some_and(|it| it.task == Task::Revert) && has_image;
+        let done = member.done(plan);
         // In a rollback, every node reports. The report shows that the node has finished its earlier task.
         let is_label_current = node.is_none_or(|node| node_status(node).image == member.image);
-        let must_report = plan.is_rollback && (done < Done::Staged || !is_label_current);
-        let is_idle = (member.is_upgraded(plan) || member.is_reverted(plan)) && !must_revert && !must_report;
-        if is_idle || member.failed(upgrade_spec).is_some() {
+        let must_report = plan.is_rollback() && (done < Done::Staged || !is_label_current);
+        let is_finished = match member.assignment(plan) {
+            Some(Assignment { task: Task::Revert, .. }) => member.is_reverted(plan),
+            _ => member.is_upgraded(plan) && !must_report,
+        };
+        if is_finished || member.failed(upgrade_spec).is_some() {
             return Ok(false);
         }
-        let assignment = match self.verified_assignment(upgrade_state, &member) {
-            Ok(assignment) => assignment,
-            Err(error) => return self.fail(upgrade_spec, done, &error),
-        };
-        let reached = |step| move |()| Outcome::Reached(step);
-        let result = match assignment.map(|assignment| (assignment.task, assignment)) {
-            Some((Task::Revert, assignment)) => self.revert(plan, assignment).map(|()| Outcome::Rebooting),
-            _ if !has_image && self.was_rolled_back(upgrade_spec)? => Err(StepError::permanent(
-                format!(
-                    "this node did not become Ready in three boots of image {}, and was rolled back automatically",
-                    plan.image
-                ),
-                "check the node's console for the cause. To read the log of the last failed boot, run `kindling node logs NODE --unit kindling`",
-            )),
-            _ if must_report && has_image => Ok(Outcome::Reached(done.max(Done::Staged))),
-            _ if must_report => self.check_previous_image(plan).map(reached(done.max(Done::Staged))),
-            Some((task, _)) if member.is_upgraded(plan) || (has_image && task != Task::Kubeadm) => {
-                Ok(Outcome::Idle)
+        let result = self.verified_assignment(upgrade_state, &member).and_then(|assignment| {
+            match (&plan.work, assignment) {
+                (Work::Rollback(it), _) if must_report => self.confirm_previous_image(plan, it, &member),
+                (_, None) => Ok(Outcome::Idle),
+                (Work::Upgrade(it), Some(assignment)) => self.upgrade(upgrade_spec, it, &member, assignment),
+                (_, Some(Assignment { task: Task::Drain, .. })) => Ok(Outcome::Idle),
+                (Work::Rollback(it), Some(assignment)) => {
+                    self.roll_back(upgrade_spec, it, &member, assignment.task)
+                }
+                (Work::Stage(it), Some(_)) => self.stage_only(&it.update, member.runs_target_image(plan)),
+                (Work::Apply(_), Some(assignment)) => {
+                    self.follow_trial(plan, assignment).map(Outcome::Reached)
+                }
+                (Work::Reboot(_), Some(_)) => self.reboot_once(plan),
             }
-            Some((task, _)) => self.perform(upgrade_spec, task, &member),
-            None => Ok(Outcome::Idle),
-        };
+        });
         match result {
-            Ok(Outcome::Reached(done)) => {
-                self.report(upgrade_spec, done, None)?;
-                let message =
-                    format!("completed the step {} for image {}", serde_json::json!(done), plan.image);
-                events::record(self.host, self.spec, "UpgradeProgressed", &message);
+            Ok(Outcome::Reached(step)) if step != done || must_report => {
+                self.report(upgrade_spec, step, None)?;
+                if let Some(image) = plan.image().filter(|_| plan.changes_image()) {
+                    let message = format!("completed the step {} for image {image}", serde_json::json!(step));
+                    events::record(self.host, self.spec, "UpgradeProgressed", &message);
+                }
                 Ok(false)
             }
             Ok(outcome) => Ok(matches!(outcome, Outcome::Rebooting)),
-            Err(error) => self.fail(upgrade_spec, done, &error),
-        }
-    }
-
-    /// Performs the next step of `task`.
-    fn perform(
-        &self,
-        upgrade_spec: &UpgradeSpec,
-        task: Task,
-        member: &NodeStatus,
-    ) -> Result<Outcome, StepError> {
-        let plan = &upgrade_spec.plan;
-        let done = member.done(plan);
-        let next_step = match task {
-            _ if done < Done::Staged => Some(Done::Staged),
-            Task::Etcd => Some(Done::Etcd),
-            Task::Kubeadm => Some(Done::Kubeadm),
-            Task::Boot => Some(Done::Applied),
-            _ => None,
-        };
-        if !plan.is_rollback {
-            self.stage(upgrade_spec)?;
-        }
-        let Some(step) = next_step.filter(|step| done < *step) else { return Ok(Outcome::Idle) };
-        if !plan.is_rollback {
-            stage::restore_images(self.host, plan)?;
-        }
-        match step {
-            Done::Staged => self.take_snapshot(plan)?,
-            Done::Etcd => self.etcd(plan)?,
-            Done::Kubeadm => self.kubeadm(plan)?,
-            _ => {
-                self.record_faults(plan);
-                self.update_check(member, self.pending_check(plan))?;
-                return self.boot(upgrade_spec).map(|()| Outcome::Rebooting);
+            Err(error) => {
+                self.fail(upgrade_spec, if plan.changes_image() { done } else { Done::Nothing }, &error)
             }
         }
-        Ok(Outcome::Reached(step))
     }
 
     /// Verifies the plan, and returns this node's assignment if an administrator has signed it.
@@ -255,7 +203,7 @@ impl NodeUpgrader<'_> {
     /// Returns `Ok(false)`, which means that the node is not rebooting.
     fn fail(&self, upgrade_spec: &UpgradeSpec, done: Done, error: &StepError) -> Result<bool, StepError> {
         log::error!("{error}");
-        let reason = if upgrade_spec.plan.work.is_upgrade() { "UpgradeFailed" } else { "RolloutFailed" };
+        let reason = if upgrade_spec.plan.changes_image() { "UpgradeFailed" } else { "RolloutFailed" };
         events::record(self.host, self.spec, reason, &error.cause);
         self.report(upgrade_spec, done, Some(format!("{error}; {}", error.remedy)))?;
         Ok(false)
@@ -271,7 +219,7 @@ impl NodeUpgrader<'_> {
         let check = self.pending_check(plan).filter(|_| done == Done::Applied);
         self.publish(
             &Report { plan: plan.id.clone(), attempt: *attempt, done, failed, check },
-            plan.is_rollback,
+            plan.is_rollback(),
         )
     }
 
@@ -327,63 +275,9 @@ impl NodeUpgrader<'_> {
         )
     }
 
-    /// Returns whether the new image is staged. A staged image has been written to the inactive slot, but its kernel
-    /// still has to be added to the boot loader.
-    fn is_staged(&self, upgrade_spec: &UpgradeSpec) -> Result<bool, StepError> {
-        update_files::is_staged(self.host, &upgrade_spec.plan.image)
-    }
-
-    fn check_previous_image(&self, plan: &Plan) -> Result<(), StepError> {
-        self.slot(&["has", &plan.image]).map_err(|error| {
-            log::warn!("{error}");
-            // A new disk would destroy this node's etcd data, ledger and snapshots, which may be the only copies.
-            let remedy = match self.spec.role {
-                Role::ControlPlane(_) | Role::Etcd(_) => {
-                    format!("run `kindling rollout abort`. Then, {NO_ROLLBACK_REMEDY}")
-                }
-                _ => "replace the node's disk with a copy of that image".to_owned(),
-            };
-            StepError::permanent(format!("image {} is not in the inactive slot", plan.image), remedy)
-        })
-    }
-
     fn slot(&self, args: &[&str]) -> Result<(), StepError> {
         let command = Command::new("kindling-slot", args.iter().copied()).timeout(Duration::from_secs(300));
         self.host.run(&command)?;
-        Ok(())
-    }
-
-    /// Does nothing if the image is already staged.
-    fn stage(&self, upgrade_spec: &UpgradeSpec) -> Result<(), StepError> {
-        if self.is_staged(upgrade_spec)? {
-            return Ok(());
-        }
-        log::info!("downloading image {} from {}", upgrade_spec.plan.image, upgrade_spec.plan.source.url);
-        stage::stage(self.host, self.spec, &upgrade_spec.plan)?;
-        if self.is_staged(upgrade_spec)? {
-            return Ok(());
-        }
-        Err(StepError::permanent(
-            format!(
-                "the image update at {} does not contain the expected image {}",
-                upgrade_spec.plan.source.url, upgrade_spec.plan.image
-            ),
-            "check whether the files at that URL were replaced after the upgrade started. To upgrade to the image that is there now, run `kindling upgrade SOURCE` again",
-        ))
-    }
-
-    /// Takes an etcd snapshot before the upgrade can change etcd's data, and keeps it until the next upgrade.
-    fn take_snapshot(&self, plan: &Plan) -> Result<(), StepError> {
-        if !self.spec.has_etcd() {
-            return Ok(());
-        }
-        let snapshotter = Snapshotter { host: self.host, spec: self.spec };
-        self.with_node_lock(plan, || retention::pin(self.host, &snapshotter.take()?))?;
-        // Record the snapshot on the Node now. The snapshot timer will not record it, because the timer will find that
-        // no snapshot is due.
-        if let Err(error) = snapshotter.annotate_node() {
-            log::warn!("cannot record the etcd snapshot in this Node's annotations: {error}");
-        }
         Ok(())
     }
 
@@ -396,7 +290,7 @@ impl NodeUpgrader<'_> {
         plan: &Plan,
         work: impl FnOnce() -> Result<(), StepError>,
     ) -> Result<(), StepError> {
-        if !plan.is_rollback || !systemd::is_activating(self.host, unit::AGENT) {
+        if !plan.is_rollback() || !systemd::is_activating(self.host, unit::AGENT) {
             return self.wait_for_node_lock(work);
         }
         self.host.run(&systemd::command(Action::Stop, unit::AGENT))?;
@@ -423,27 +317,5 @@ impl NodeUpgrader<'_> {
             "wait for the command that holds the node lock to finish, then run `kindling rollout resume`. To identify that command, run `kindling node services NODE`",
         )?;
         work()
-    }
-
-    fn etcd(&self, plan: &Plan) -> Result<(), StepError> {
-        self.with_node_lock(plan, || match (self.spec.control_plane(), &plan.etcd) {
-            (Some(role), Some(tag)) => traffic::with_traffic_shifted(self.host, self.spec, || {
-                etcd::upgrade(self.host, self.spec, role, tag)?;
-                // The proxies route to this API server again as soon as the task is complete.
-                api_server::wait_until_ready(self.host, self.spec, role, None)
-            }),
-            _ => etcd_service::upgrade(self.host, self.spec, plan),
-        })
-    }
-
-    fn kubeadm(&self, plan: &Plan) -> Result<(), StepError> {
-        let (host, spec, facts) = (self.host, self.spec, self.facts);
-        self.with_node_lock(plan, || {
-            if plan.downgrades_kubernetes() {
-                return rollback::rollback_control_plane(host, spec, plan);
-            }
-            kubeadm::check_disk_space(host, spec)?;
-            traffic::with_traffic_shifted(host, spec, || kubeadm::upgrade(host, spec, facts, plan))
-        })
     }
 }

@@ -31,7 +31,7 @@ impl NodeUpgrader<'_> {
 
     /// Records the faults that the node has just before its step. A rollback and a reload are not checked.
     pub(super) fn record_faults(&self, plan: &Plan) {
-        if plan.is_rollback || plan.class_of(self.spec.name.as_str()) <= Class::Reload {
+        if plan.is_rollback() || plan.class_of(self.spec.name.as_str()) <= Class::Reload {
             return;
         }
         let found = diagnose(&self.health(), &|_| String::new());

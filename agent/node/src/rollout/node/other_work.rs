@@ -1,47 +1,18 @@
-//! Performs this node's tasks in a configuration change, a rolling reboot, or the staging of an image.
+//! Performs this node's tasks in a configuration change or a rolling reboot.
 
-use super::{NodeUpgrader, stage, stop_for_reboot};
+use super::{NodeUpgrader, Outcome, stop_for_reboot};
 use crate::system::config::trial::{self, Verdict};
 use crate::system::maintenance::boot_id;
 use crate::system::{events, files, systemd};
-use host::api::upgrade::UpgradeState;
 use host::error::StepError;
 use host::read_text;
 use model::config::trial::{Phase, Trial};
 use model::file_spec::FileSpec;
 use model::paths::{UPGRADE_BOOTED, unit};
-use model::upgrade::{Assignment, Done, HEALTH_TIMEOUT_MINUTES, NodeStatus, Plan, Task, Work};
+use model::upgrade::{Assignment, Done, HEALTH_TIMEOUT_MINUTES, Plan, Task};
 
 impl NodeUpgrader<'_> {
-    /// Advances the node's task, and reports its progress. Returns whether this call has started a reboot.
-    pub(super) fn act_on_other_work(
-        &self,
-        state: &UpgradeState,
-        member: &NodeStatus,
-    ) -> Result<bool, StepError> {
-        let (spec, plan) = (&state.upgrade_spec, &state.upgrade_spec.plan);
-        if member.has_changed(plan) || member.failed(spec).is_some() {
-            return Ok(false);
-        }
-        let reached = match self.verified_assignment(state, member) {
-            Ok(None | Some(Assignment { task: Task::Drain, .. })) => return Ok(false),
-            Ok(Some(assignment)) if plan.work == Work::Apply => self.follow_trial(plan, assignment),
-            Ok(Some(_)) if plan.work == Work::Stage && member.runs_target_image(plan) => Ok(Done::Staged),
-            Ok(Some(_)) if plan.work == Work::Stage => {
-                self.stage(spec).and_then(|()| stage::restore_images(self.host, plan)).map(|()| Done::Staged)
-            }
-            Ok(Some(_)) => self.reboot_once(plan),
-            Err(error) => Err(error),
-        };
-        match reached {
-            Ok(Done::Nothing) if plan.work == Work::Reboot => Ok(true),
-            Ok(done) if done == member.done(plan) => Ok(false),
-            Ok(done) => self.report(spec, done, None).map(|()| false),
-            Err(error) => self.fail(spec, Done::Nothing, &error),
-        }
-    }
-
-    fn follow_trial(&self, plan: &Plan, assignment: &Assignment) -> Result<Done, StepError> {
+    pub(super) fn follow_trial(&self, plan: &Plan, assignment: &Assignment) -> Result<Done, StepError> {
         let Assignment { task, attempt, .. } = *assignment;
         let is_retry =
             |trial: &Trial| trial.phase == Phase::Failed && trial.attempt < attempt && task == Task::Apply;
@@ -79,11 +50,11 @@ impl NodeUpgrader<'_> {
     }
 
     /// Reboots the node, unless it has booted since it received the task.
-    fn reboot_once(&self, plan: &Plan) -> Result<Done, StepError> {
+    pub(super) fn reboot_once(&self, plan: &Plan) -> Result<Outcome, StepError> {
         let (prefix, boot) = (format!("{} ", plan.id), boot_id(self.host));
         let marker = read_text(self.host, UPGRADE_BOOTED)?.unwrap_or_default();
         if marker.strip_prefix(&prefix).is_some_and(|earlier| earlier != boot) {
-            return Ok(Done::Applied);
+            return Ok(Outcome::Reached(Done::Applied));
         }
         self.with_node_lock(plan, || {
             self.record_faults(plan);
@@ -92,6 +63,6 @@ impl NodeUpgrader<'_> {
             stop_for_reboot(self.host, self.spec);
             Ok(self.host.run(&systemd::reboot()).map(drop)?)
         })?;
-        Ok(Done::Nothing)
+        Ok(Outcome::Rebooting)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{NodeUpgrader, fallback, kubeadm, traffic};
+use super::{NodeUpgrader, Outcome, traffic};
 use crate::system::containers;
 use crate::system::events;
 use crate::system::static_pods::stop_control_plane;
@@ -10,44 +10,33 @@ use crate::system::systemd::{self, Action};
 use host::error::StepError;
 use host::{Host, read_text};
 use model::paths::{UPGRADE_BOOTED, unit};
-use model::role::{NodeSpec, Role};
+use model::role::NodeSpec;
 use model::upgrade::{Assignment, Plan, UpgradeSpec};
 
 impl NodeUpgrader<'_> {
-    /// Reboots this node into the target image of the upgrade or rollback.
-    pub(super) fn boot(&self, upgrade_spec: &UpgradeSpec) -> Result<(), StepError> {
-        let plan = &upgrade_spec.plan;
-        self.with_node_lock(plan, || {
-            if plan.changes_kubernetes() && self.spec.kubernetes().is_some() {
-                fallback::save(self.host)?;
-            }
-            // Control plane nodes have already run kubeadm in `Task::Kubeadm`.
-            if plan.changes_kubernetes() && matches!(self.spec.role, Role::Worker(_)) {
-                if plan.downgrades_kubernetes() {
-                    // A worker is rolled back only within a minor version, so its kubelet configuration stays valid.
-                    kubeadm::record_version(self.host, plan.kubernetes)?;
-                } else {
-                    kubeadm::upgrade(self.host, self.spec, self.facts, plan)?;
-                }
-            }
-            if plan.is_rollback {
-                self.slot(&["back", &plan.image])?
-            } else {
-                self.slot(&["arm"])?
-            }
+    /// Reboots this node into `image`, the target of the upgrade or rollback. `select` chooses it for the next boot.
+    pub(super) fn boot(
+        &self,
+        upgrade_spec: &UpgradeSpec,
+        image: &str,
+        select: impl FnOnce() -> Result<(), StepError>,
+    ) -> Result<Outcome, StepError> {
+        self.with_node_lock(&upgrade_spec.plan, || {
+            select()?;
             // Write the boot marker file after selecting the slot. In the reverse order, a power cut between the two
             // steps would look like an automatic rollback.
             let path = Path::new(UPGRADE_BOOTED);
             self.host
                 .write(path, boot_marker(upgrade_spec).as_bytes(), 0o644)
                 .map_err(|error| StepError::file("write", path, &error))?;
-            self.reboot(&plan.image)
-        })
+            self.reboot(image)
+        })?;
+        Ok(Outcome::Rebooting)
     }
 
-    /// Reboots this node into the image that it ran before the upgrade. At that boot, [`fallback::restore_slot`] restores
-    /// the kubelet's previous configuration.
-    pub(super) fn revert(&self, plan: &Plan, assignment: &Assignment) -> Result<(), StepError> {
+    /// Reboots this node into the image that it ran before the upgrade. That boot restores the node's previous
+    /// version.
+    pub(super) fn revert(&self, plan: &Plan, assignment: &Assignment) -> Result<Outcome, StepError> {
         let Some(baseline) = &assignment.baseline else {
             return Err(StepError::permanent(
                 "cannot return to the previous image: the task assignment does not specify its version",
@@ -57,7 +46,8 @@ impl NodeUpgrader<'_> {
         self.with_node_lock(plan, || {
             self.slot(&["back", &baseline.image])?;
             self.reboot(&baseline.image)
-        })
+        })?;
+        Ok(Outcome::Rebooting)
     }
 
     fn reboot(&self, image: &str) -> Result<(), StepError> {
@@ -68,12 +58,17 @@ impl NodeUpgrader<'_> {
         Ok(())
     }
 
-    /// Returns whether this node was rolled back automatically in the current upgrade attempt.
-    ///
-    /// Call this only while the previous image is running. The function checks only whether this attempt has already
-    /// rebooted the node, so it also returns `true` after a successful boot of the new image.
-    pub(super) fn was_rolled_back(&self, upgrade_spec: &UpgradeSpec) -> Result<bool, StepError> {
-        Ok(read_text(self.host, UPGRADE_BOOTED)?.is_some_and(|text| text == boot_marker(upgrade_spec)))
+    /// Fails if this attempt has already rebooted the node into `image`. Call this only while another image is running.
+    pub(super) fn check_no_fallback(&self, upgrade_spec: &UpgradeSpec, image: &str) -> Result<(), StepError> {
+        if read_text(self.host, UPGRADE_BOOTED)? != Some(boot_marker(upgrade_spec)) {
+            return Ok(());
+        }
+        Err(StepError::permanent(
+            format!(
+                "this node did not become Ready in three boots of image {image}, and was rolled back automatically"
+            ),
+            "check the node's console for the cause. To read the log of the last failed boot, run `kindling node logs NODE --unit kindling`",
+        ))
     }
 }
 

@@ -28,7 +28,7 @@ use model::paths::{ARCHIVES, FETCHED, STAGED, UNPACKED, UPLOADED_UPDATE};
 use model::role::NodeSpec;
 use model::role::types::RuntimeName;
 use model::update::{ARCHIVE_LIST_SUFFIX, Archive, ArchiveList, BUNDLE_SUFFIX, Offer};
-use model::upgrade::{Plan, Source, State};
+use model::upgrade::{Source, State, Update};
 
 const SUMS: &str = "SHA256SUMS";
 /// How long a failed download is retried.
@@ -43,9 +43,9 @@ const MARGIN_BYTES: u64 = 512 << 20;
 
 /// Downloads the new image and writes it to the inactive slot with `kindling-slot`. Temporary files are removed, even
 /// after a failure.
-pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepError> {
+pub fn stage(host: &dyn Host, spec: &NodeSpec, update: &Update) -> Result<(), StepError> {
     // An earlier attempt may have left partial files.
-    clear(host, plan)?;
+    clear(host, update)?;
     // An image that was staged earlier is incomplete once its container images are unpinned.
     files::remove(host, STAGED)?;
     if spec.kubernetes().is_some_and(|it| uses_containerd_store(it.runtime)) {
@@ -55,8 +55,8 @@ pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
         images::forgotten_by_docker(host)?.iter().try_for_each(|name| images::remove(host, name))?;
     }
     Space::of_var(host)?.require_free("the image", STAGING_BYTES, EVICTION_FREE_PERCENT)?;
-    let staged = fetch_needed(host, spec, plan).and_then(|offer| {
-        etcd_service::stage(host, spec, plan)?;
+    let staged = fetch_needed(host, spec, update).and_then(|offer| {
+        etcd_service::stage(host, spec, update)?;
         write_slot(host)?;
         update_files::record_archives(host, spec, &offer)
     });
@@ -64,13 +64,12 @@ pub fn stage(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<(), StepEr
     if !staged.as_ref().is_err_and(|error| error.retry) {
         files::remove(host, UPLOADED_UPDATE)?;
     }
-    staged.and(clear(host, plan))
+    staged.and(clear(host, update))
 }
 
 /// Discards the staged image if `last`, the most recent rollout, has staged it and was aborted.
 pub fn discard_if_aborted(host: &dyn Host, last: Option<&UpgradeState>) -> Result<(), StepError> {
-    let stages = |plan: &Plan| plan.work.has_image() && !plan.is_rollback;
-    if last.is_some_and(|last| last.state() == State::Aborted && stages(&last.upgrade_spec.plan)) {
+    if last.is_some_and(|last| last.state() == State::Aborted && last.upgrade_spec.plan.update().is_some()) {
         // Removing the staged kernel is enough: the boot loader has no entry for the staged image.
         files::remove(host, STAGED)?;
     }
@@ -88,10 +87,10 @@ pub fn select_upload(host: &dyn Host, spec: &NodeSpec, offer: &Offer) -> Result<
 
 /// Imports the container images of the staged image again if they have been deleted. With Docker, the kubelet does not see
 /// their pins. Without them, the next task would stop a component that then cannot start.
-pub fn restore_images(host: &dyn Host, plan: &Plan) -> Result<(), StepError> {
+pub fn restore_images(host: &dyn Host, update: &Update) -> Result<(), StepError> {
     let lost = update_files::lost_archives(host)?;
     for archive in &lost {
-        let Err(unavailable) = import(host, &plan.source, archive)? else { continue };
+        let Err(unavailable) = import(host, &update.source, archive)? else { continue };
         // The workstation may have stopped serving the update.
         for name in archive.images.iter().map(|it| it.name.as_str()) {
             host.run(&Command::new("crictl", ["pull", name]).timeout(PULL_TIMEOUT)).map_err(|error| {
@@ -105,11 +104,11 @@ pub fn restore_images(host: &dyn Host, plan: &Plan) -> Result<(), StepError> {
             })?;
         }
     }
-    if lost.is_empty() { Ok(()) } else { files::remove(host, UPLOADED_UPDATE).and(clear(host, plan)) }
+    if lost.is_empty() { Ok(()) } else { files::remove(host, UPLOADED_UPDATE).and(clear(host, update)) }
 }
 
-fn clear(host: &dyn Host, plan: &Plan) -> Result<(), StepError> {
-    let (directory, ours) = (Path::new(ARCHIVES), format!("kindling_{}-", plan.image));
+fn clear(host: &dyn Host, update: &Update) -> Result<(), StepError> {
+    let (directory, ours) = (Path::new(ARCHIVES), format!("kindling_{}-", update.image));
     let names = host.list(directory).map_err(|error| StepError::file("read", directory, &error))?;
     let archives = names.iter().filter(|name| name.starts_with(&ours)).map(|name| directory.join(name));
     archives.chain([FETCHED.into(), UNPACKED.into()]).try_for_each(|path| files::remove(host, path))
@@ -137,9 +136,9 @@ fn write_slot(host: &dyn Host) -> Result<(), StepError> {
 }
 
 /// Downloads and verifies the files that this node needs, and imports the container images that it lacks.
-fn fetch_needed(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<Offer, StepError> {
-    let checksums = fetch_checksums(host, plan)?;
-    let fetch = |name: &String| fetch_file(host, &plan.source, name, &checksums[name]);
+fn fetch_needed(host: &dyn Host, spec: &NodeSpec, update: &Update) -> Result<Offer, StepError> {
+    let checksums = fetch_checksums(host, update)?;
+    let fetch = |name: &String| fetch_file(host, &update.source, name, &checksums[name]);
     let with_suffix = |suffix| checksums.keys().find(|name| name.ends_with(suffix));
     let (list, mut archives) = (with_suffix(ARCHIVE_LIST_SUFFIX), None);
     if let Some(name) = list {
@@ -147,7 +146,7 @@ fn fetch_needed(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<Offer, 
         archives = read_text(host, Path::new(FETCHED).join(name))?.and_then(|text| ArchiveList::parse(&text));
     }
     let files = checksums.keys().filter(|name| Some(*name) != list).cloned().collect();
-    let offer = &Offer { image: plan.image.clone(), files, archives, etcd: plan.etcd.clone() };
+    let offer = &Offer { image: update.image.clone(), files, archives, etcd: update.etcd.clone() };
     images::pin_present(host, &update_files::used_images(spec, offer))?;
     for name in &offer.files {
         if update_files::is_needed(spec, offer, name) {
@@ -158,7 +157,7 @@ fn fetch_needed(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<Offer, 
     }
     for archive in update_files::missing_archives(host, spec, offer)? {
         // A mirror or an older workstation may offer only the files in SHA256SUMS.
-        if let Err(error) = import(host, &plan.source, archive)? {
+        if let Err(error) = import(host, &update.source, archive)? {
             log::warn!("using the bundle of all container images: {}", error.cause);
             with_suffix(BUNDLE_SUFFIX).map_or(Err(error), fetch)?;
             break;
@@ -170,10 +169,10 @@ fn fetch_needed(host: &dyn Host, spec: &NodeSpec, plan: &Plan) -> Result<Offer, 
 /// Downloads SHA256SUMS, and returns its digests by file name.
 ///
 /// The publisher's signature is verified first, because an external etcd node runs a binary from the update.
-fn fetch_checksums(host: &dyn Host, plan: &Plan) -> Result<BTreeMap<String, String>, StepError> {
-    let (directory, source) = (Path::new(FETCHED), &plan.source);
+fn fetch_checksums(host: &dyn Host, update: &Update) -> Result<BTreeMap<String, String>, StepError> {
+    let (directory, source) = (Path::new(FETCHED), &update.source);
     fetch_file(host, source, SUMS, &source.sums)?;
-    if let Some(signature) = plan.publisher_signature.as_ref().and_then(|text| STANDARD.decode(text).ok()) {
+    if let Some(signature) = update.publisher_signature.as_ref().and_then(|text| STANDARD.decode(text).ok()) {
         let path = directory.join(publisher::SIGNATURE);
         host.write(&path, &signature, 0o644).map_err(|error| StepError::file("write", &path, &error))?;
     }

@@ -2,13 +2,10 @@
 
 use std::time::Duration;
 
-use super::kubelet;
-use crate::system::static_pods::stop_api_server;
+use crate::system::files;
 use crate::system::systemd::{self, Action};
 use crate::system::vip_state::owns_vip;
-use crate::system::{control_planes, files};
 use host::Host;
-use host::api::endpoint::is_own_address;
 use host::error::StepError;
 use model::file_spec::FileSpec;
 use model::paths::{VIP_LEAVES, VRRP_WAITS, unit};
@@ -38,20 +35,10 @@ pub fn with_traffic_shifted(
     spec: &NodeSpec,
     work: impl FnOnce() -> Result<(), StepError>,
 ) -> Result<(), StepError> {
-    let is_alone = is_own_address(host, spec) || control_planes::current_or_known(host, spec).is_empty();
     // If this node runs a proxy, the VIP can stay, because the proxy routes to the other API servers.
     let vip_routes_here = spec.proxy().is_none();
     if vip_routes_here {
         release_vip(host, spec);
-    }
-    // Do not stop the only API server behind the endpoint: clients have no alternative, and `work` needs it.
-    if !is_alone {
-        if let Err(error) = kubelet::redirect(host, spec) {
-            log::warn!("cannot connect the kubelet to the other API servers: {error}");
-        }
-        // A graceful stop closes each connection between two requests. The kubelet restarts the API server, but the
-        // proxies send no clients to it.
-        stop_api_server(host);
     }
     let done = work();
     allow_vip(host);

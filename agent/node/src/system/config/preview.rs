@@ -20,7 +20,10 @@ use model::config::change::differing;
 use model::config::keys::flatten;
 use model::digest::sha256;
 use model::file_spec::FileSpec;
-use model::paths::{KUBEADM_PREVIEW_CACHE, KUBEADM_PREVIEWS, KUBELET_PATCH, PATCHES, PKI};
+use model::paths::{
+    KUBEADM_FLAGS, KUBEADM_PREVIEW_CACHE, KUBEADM_PREVIEWS, KUBELET_CONFIG, KUBELET_INSTANCE_CONFIG,
+    KUBELET_PATCH, PATCHES, PKI,
+};
 use model::render::{self, Environment};
 use model::role::{Kubernetes, NodeSpec};
 use model::text::yaml;
@@ -29,7 +32,7 @@ const MAX_CACHED_PREVIEWS: usize = 16;
 const REMEDY: &str =
     "if an upgrade is unfinished, finish it or roll it back. Otherwise, fix the cause that kubeadm reports";
 
-/// The generated files, by name without `.yaml`.
+/// The generated files, by name without the extension.
 pub struct Preview(BTreeMap<String, String>);
 
 impl Preview {
@@ -100,22 +103,33 @@ impl Preview {
 
     /// Returns the manifest of a control plane component.
     pub fn manifest(&self, name: &str) -> Result<&str, StepError> {
-        let missing =
-            || StepError::permanent(format!("the dry run of kubeadm did not generate {name}.yaml"), REMEDY);
+        let missing = || {
+            StepError::permanent(format!("the dry run of kubeadm did not generate the file {name}"), REMEDY)
+        };
         self.0.get(name).map(String::as_str).ok_or_else(missing)
+    }
+
+    /// Returns the kubelet's files by path. Unlike [`Self::kubelet`], this also suits a node whose files another version
+    /// of kubeadm has written. `current` is its KubeletConfiguration.
+    pub fn kubelet_files(&self, current: &str) -> Result<Vec<(&'static str, String)>, StepError> {
+        let config = with_detected(self.manifest("config")?, current, &["resolvConf:"]);
+        let flags = self.manifest("kubeadm-flags")?.to_owned();
+        let instance = self.0.get("instance-config").map(|text| (KUBELET_INSTANCE_CONFIG, text.clone()));
+        Ok([(KUBELET_CONFIG, config), (KUBEADM_FLAGS, flags)].into_iter().chain(instance).collect())
     }
 
     /// Returns the KubeletConfiguration, with the fields that kubeadm detects on each node taken from `current`.
     pub fn kubelet(&self, current: &str) -> Result<String, StepError> {
-        let generated = self.manifest("config")?;
-        let source =
-            if yaml::read::<Value>(current).is_ok_and(|it| it.is_object()) { current } else { generated };
-        let is_detected =
-            |line: &&str| line.starts_with("resolvConf:") || line.starts_with("containerRuntimeEndpoint:");
-        let lines =
-            generated.lines().filter(|line| !is_detected(line)).chain(source.lines().filter(is_detected));
-        Ok(lines.map(|line| format!("{line}\n")).collect())
+        Ok(with_detected(self.manifest("config")?, current, &["resolvConf:", "containerRuntimeEndpoint:"]))
     }
+}
+
+fn with_detected(generated: &str, current: &str, fields: &[&str]) -> String {
+    let source =
+        if yaml::read::<Value>(current).is_ok_and(|it| it.is_object()) { current } else { generated };
+    let is_detected = |line: &&str| fields.iter().any(|field| line.starts_with(field));
+    let lines = generated.lines().filter(|line| !is_detected(line)).chain(source.lines().filter(is_detected));
+    lines.map(|line| format!("{line}\n")).collect()
 }
 
 fn list(host: &dyn Host, directory: &Path) -> Result<Vec<String>, StepError> {
@@ -135,7 +149,7 @@ fn patches(host: &dyn Host, kubernetes: &Kubernetes) -> Result<BTreeMap<String, 
 /// Older versions of kubeadm write each run into a new subdirectory.
 fn collect(host: &dyn Host, directory: &Path, found: &mut BTreeMap<String, String>) -> Result<(), StepError> {
     for name in list(host, directory)? {
-        if let Some(stem) = name.strip_suffix(".yaml") {
+        if let Some(stem) = name.strip_suffix(".yaml").or(name.strip_suffix(".env")) {
             found.extend(read_text(host, directory.join(&name))?.map(|text| (stem.to_owned(), text)));
         } else if !name.contains('.') {
             collect(host, &directory.join(name), found)?;

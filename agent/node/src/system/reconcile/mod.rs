@@ -43,8 +43,6 @@ pub enum Cause<'a> {
     Apply(&'a Plan, &'a Lock<'a>),
     /// etcd has been restored from a snapshot.
     Restore,
-    /// A rollback has restored kubeadm's ConfigMaps from a backup that predates a configuration change.
-    Rollback,
 }
 
 pub type Progress<'a> = &'a mut dyn FnMut(&str) -> Result<(), StepError>;
@@ -59,18 +57,14 @@ pub fn reconcile(
     let host = client.host();
     let read = || setup_record::read(client).map_err(api_error);
     if !matches!(cause, Cause::Check) {
-        let rewrite = matches!(cause, Cause::Apply(plan, _) if plan.follow_up.as_ref().is_some_and(|it| it.rewrite_secrets));
+        let rewrite = matches!(cause, Cause::Apply(plan, _) if plan.apply().and_then(|it| it.follow_up.as_ref()).is_some_and(|it| it.rewrite_secrets));
         let (record, configured) = (read()?, &control_plane(own).setup.encryption);
         let key = encryption::in_use(host, configured)?.map(|it| it.write_key());
-        // During a rollback, an aborted rotation may have left the API servers with different keys.
-        let has_other_key = !matches!(cause, Cause::Rollback)
-            && key.is_some_and(|key| key.as_ref() != record.get(ENCRYPTION_KEY));
+        let has_other_key = key.is_some_and(|key| key.as_ref() != record.get(ENCRYPTION_KEY));
         let rewrite = rewrite || has_other_key || is_rewrite_pending(&record);
         setup_record::set(client, PENDING, Some(if rewrite { REWRITE } else { "" }.into()))
             .map_err(api_error)?;
-        if !matches!(cause, Cause::Rollback) {
-            encryption::record_keys(client, configured)?;
-        }
+        encryption::record_keys(client, configured)?;
     }
     let ledger = &peers::sync(host, own)?.ledger;
     // The parts are independent, so a failure of one does not skip the others.
@@ -206,10 +200,7 @@ impl Update<'_> {
         let objects = ClusterObjects { client, spec, role, env };
         let has_changed = missed.as_ref().is_none_or(|it| !it.is_empty());
         // A joining or upgraded node must not refer to files that it does not have.
-        if has_changed
-            || matches!(cause, Cause::Apply(..) | Cause::Rollback)
-            || objects.refers_to_other_files()?
-        {
+        if has_changed || matches!(cause, Cause::Apply(..)) || objects.refers_to_other_files()? {
             lock.keep()?;
             objects.update()?;
             if objects.ends_adoption(record) {

@@ -26,7 +26,7 @@ fn typical_seconds(round: Round) -> u64 {
         Round::Download | Round::DownloadOnWorkers => 15,
         Round::LoadBalancer | Round::ExternalEtcd => 9,
         Round::EtcdPatch => 26,
-        Round::Kubeadm => 47,
+        Round::Kubeadm => 9,
         Round::ControlPlane => 45,
         Round::Workers => 41,
     }
@@ -160,7 +160,7 @@ mod tests {
         let durations: Durations = serde_json::from_str(stored).expect("version 1");
         assert_eq!(
             durations.total(&[(Round::Kubeadm, 2), (Round::Workers, 1)].into()).as_secs(),
-            2 * 168 + 41 * (92 + 168) / (15 + 47)
+            2 * 168 + 41 * (92 + 168) / (15 + 9)
         );
     }
 }

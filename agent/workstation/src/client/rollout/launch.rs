@@ -24,7 +24,7 @@ use model::error::{CliError, Exit};
 use model::ledger::history::Origin;
 use model::node_api::Id;
 use model::role::types::RoleName;
-use model::upgrade::{DesiredState, Machine, Phase, Plan, Targets, UpgradeSpec, Work};
+use model::upgrade::{DesiredState, Machine, Phase, Plan, UpgradeSpec, Work};
 
 pub struct Launch<'a> {
     pub session: Session,
@@ -88,7 +88,7 @@ impl<'a> Launch<'a> {
     }
 
     /// `absent` lists the nodes of the cluster file that have not joined.
-    pub fn plan(&self, work: Work, targets: Targets, absent: &[String]) -> Result<Plan, CliError> {
+    pub fn plan(&self, work: Work, absent: &[String]) -> Result<Plan, CliError> {
         let RolloutOptions { workers, drain, health_timeout, windows } = self.options.clone();
         let hosts = self
             .included()
@@ -97,8 +97,7 @@ impl<'a> Launch<'a> {
         let machines = hosts
             .map(|it| (it.name.to_string(), Machine { role: it.role, address: it.address.ip() }))
             .collect();
-        let defaults =
-            Plan::for_work(&Id::random()?.to_string(), work, self.fleet.cluster.kubernetes, targets);
+        let defaults = Plan::new(&Id::random()?.to_string(), self.fleet.cluster.kubernetes, work);
         let mut plan = Plan { drain, health_timeout: Some(health_timeout), windows, machines, ..defaults };
         workers.apply(&mut plan, &self.nodes);
         self.overrides.apply(&mut plan);
@@ -113,15 +112,14 @@ impl<'a> Launch<'a> {
     fn unfinished(&self) -> Result<Option<Refusal>, StepError> {
         let last = read(&self.session.kube).map_err(refused)?;
         let last = last.filter(|it| {
-            it.phase == Phase::Running
-                || (it.phase == Phase::Stopped && it.upgrade_spec.plan.work.is_upgrade())
+            it.phase == Phase::Running || (it.phase == Phase::Stopped && it.upgrade_spec.plan.changes_image())
         });
         Ok(last.map(|it| in_progress(&it.upgrade_spec.plan)))
     }
 
     pub fn refusals(&self, plan: &Plan) -> Result<Vec<Refusal>, StepError> {
         let mut found = Vec::from_iter(self.unfinished()?);
-        let stops_etcd = plan.targets.values().any(|target| target.outage == Outage::Etcd);
+        let stops_etcd = plan.targets().values().any(|target| target.outage == Outage::Etcd);
         if stops_etcd
             && self.control_plane_nodes() == 2
             && self.fleet.cluster.etcd_role() == RoleName::ControlPlane
@@ -142,7 +140,7 @@ impl<'a> Launch<'a> {
     pub fn warnings(&self, plan: &Plan) -> Vec<String> {
         let hosts = |role| plan.machines.values().filter(|it| it.role == role).count();
         let is_single_point = |node: &&Node| {
-            plan.targets.get(node.name.as_str()).is_some_and(|target| match node.role {
+            plan.targets().get(node.name.as_str()).is_some_and(|target| match node.role {
                 RoleName::ControlPlane => target.outage != Outage::None && self.control_plane_nodes() == 1,
                 RoleName::Etcd => target.outage != Outage::None && hosts(node.role) < 3,
                 RoleName::LoadBalancer => target.class == Class::Reboot && hosts(node.role) == 1,
@@ -172,7 +170,7 @@ impl<'a> Launch<'a> {
     pub fn close_stopped_apply(&self) -> Result<(), StepError> {
         let last = read(&self.session.kube).map_err(refused)?;
         if self.base.holds(last.as_ref())
-            && last.is_some_and(|it| it.phase == Phase::Stopped && it.upgrade_spec.plan.work == Work::Apply)
+            && last.is_some_and(|it| it.phase == Phase::Stopped && it.upgrade_spec.plan.apply().is_some())
         {
             self.session.key.check()?;
             self.session.abort(false)?;
@@ -189,7 +187,7 @@ impl<'a> Launch<'a> {
 
     /// Starts the rollout, and watches it. Returns its last status, which has not been summarized.
     pub fn run(&self, mut plan: Plan, origin: Origin) -> Result<Status, StepError> {
-        if plan.targets.values().any(|target| target.class > Class::Reload) {
+        if plan.targets().values().any(|target| target.class > Class::Reload) {
             plan.unhealthy = unhealthy::find(&self.session.kube.list::<Pod>(None).map_err(refused)?);
             unhealthy::describe(&plan.unhealthy).for_each(console::warn);
         }

@@ -51,7 +51,7 @@ impl Diagnostic for Refusal {
 }
 
 pub fn in_progress(plan: &Plan) -> Refusal {
-    let article = if plan.work.is_upgrade() { "an" } else { "the" };
+    let article = if plan.changes_image() { "an" } else { "the" };
     Refusal::new(
         Reason::UpgradeInProgress,
         format!("{article} {} is already in progress", plan.title()),

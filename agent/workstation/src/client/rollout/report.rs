@@ -70,7 +70,7 @@ impl<'a> Report<'a> {
     fn measure(&mut self, spec: &UpgradeSpec, members: &[NodeStatus], state: State) -> Overall {
         let (plan, interval) = (&spec.plan, std::mem::replace(&mut self.updated, Instant::now()).elapsed());
         // The rounds of other rollouts take other times.
-        let history = self.history.filter(|_| plan.work.has_image() && !plan.is_rollback);
+        let history = self.history.filter(|_| plan.update().is_some());
         let stopwatch = self.stopwatch.get_or_insert_with(|| Stopwatch::new(Durations::read(history)));
         let is_open = state == State::Running && plan.is_open(seconds(OffsetDateTime::now_utc()));
         let is_working = is_open || members.iter().any(|it| it.assignment(plan).is_some());
@@ -79,7 +79,7 @@ impl<'a> Report<'a> {
         if let Some(path) = history.filter(|_| state == State::Done && !stopwatch.durations.is_empty()) {
             stopwatch.durations.write(path);
         }
-        let can_estimate = plan.work.has_image() || !stopwatch.durations.is_empty();
+        let can_estimate = plan.image().is_some() || !stopwatch.durations.is_empty();
         Overall {
             elapsed: self.begun.elapsed(),
             rounds_left: stopwatch.rounds_left(),

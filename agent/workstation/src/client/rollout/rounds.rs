@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use model::role::types::RoleName;
-use model::upgrade::{Done, MAX_PARALLEL_DOWNLOADS, NodeStatus, Plan, Task, Work};
+use model::upgrade::{Done, Kind, MAX_PARALLEL_DOWNLOADS, NodeStatus, Plan, Task};
 
 /// The variants are in the order of a rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -16,8 +16,8 @@ pub enum Round {
     LoadBalancer,
     EtcdPatch,
     ExternalEtcd,
-    Kubeadm,
     ControlPlane,
+    Kubeadm,
     Workers,
 }
 
@@ -30,9 +30,8 @@ pub fn remaining(plan: &Plan, members: &[NodeStatus]) -> Rounds {
     // A node that has rebooted keeps its task until it has passed its checks.
     let is_left = |it: &&NodeStatus| !it.has_changed(plan) || task(it).is_some_and(|it| it != Task::Kubeadm);
     let left = |role| members.iter().filter(is_left).filter(move |it| it.role == role);
-    let must_download = |it: &&NodeStatus| {
-        plan.work.has_image() && !plan.is_rollback && !it.has_changed(plan) && it.done(plan) < Done::Staged
-    };
+    let must_download =
+        |it: &&NodeStatus| plan.update().is_some() && !it.has_changed(plan) && it.done(plan) < Done::Staged;
     let (workers, others): (Vec<_>, Vec<_>) =
         members.iter().filter(must_download).partition(|it| it.role == RoleName::Worker);
     let has_external_etcd = members.iter().any(|it| it.role == RoleName::Etcd);
@@ -41,16 +40,16 @@ pub fn remaining(plan: &Plan, members: &[NodeStatus]) -> Rounds {
         (Round::Download, others.len()),
         (Round::DownloadOnWorkers, workers.len().div_ceil(plan.workers.max(MAX_PARALLEL_DOWNLOADS))),
         (Round::LoadBalancer, left(RoleName::LoadBalancer).count()),
-        (Round::EtcdPatch, etcd_hosts.filter(|it| plan.etcd.is_some() && it.done(plan) < Done::Etcd).count()),
-        (Round::ExternalEtcd, left(RoleName::Etcd).count()),
         (
-            Round::Kubeadm,
-            members.iter().filter(|it| plan.changes_kubernetes() && !it.has_new_api(plan)).count(),
+            Round::EtcdPatch,
+            etcd_hosts.filter(|it| plan.etcd_patch().is_some() && it.done(plan) < Done::Etcd).count(),
         ),
+        (Round::ExternalEtcd, left(RoleName::Etcd).count()),
+        (Round::Kubeadm, members.iter().filter(|it| !it.has_run_kubeadm(plan)).count()),
         (Round::ControlPlane, left(RoleName::ControlPlane).count()),
         (Round::Workers, of_workers(plan, &members, left(RoleName::Worker))),
     ];
-    let is_planned = |round: Round| plan.work != Work::Stage || round <= Round::DownloadOnWorkers;
+    let is_planned = |round: Round| plan.kind() != Kind::Stage || round <= Round::DownloadOnWorkers;
     counts.into_iter().filter(|(round, count)| *count > 0 && is_planned(*round)).collect()
 }
 

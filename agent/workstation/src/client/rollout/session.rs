@@ -20,7 +20,7 @@ use host::kube::{Kube, KubeError};
 use model::error::Exit;
 use model::ledger::history::Origin;
 use model::text::output::DRY_RUN;
-use model::upgrade::{Command, DesiredState, Phase, Plan, State, Transition, UpgradeSpec};
+use model::upgrade::{Command, DesiredState, Phase, Plan, State, Transition, UpgradeSpec, Work};
 use time::OffsetDateTime;
 
 pub struct Session {
@@ -102,7 +102,7 @@ impl Session {
         if !changes_state(upgrade_state, command)? {
             self.console.print(format!(
                 "there is no running {} to {}; nothing was changed",
-                upgrade_state.upgrade_spec.plan.work.noun(),
+                upgrade_state.upgrade_spec.plan.kind().noun(),
                 verb(command)
             ));
             return self.accepted();
@@ -137,13 +137,22 @@ impl Session {
         current: Option<&UpgradeState>,
     ) -> Result<Option<UpgradeState>, StepError> {
         if let Some(other) =
-            current.filter(|it| it.phase == Phase::Running && !it.upgrade_spec.plan.work.is_upgrade())
+            current.filter(|it| it.phase == Phase::Running && !it.upgrade_spec.plan.changes_image())
         {
             let refusal = in_progress(&other.upgrade_spec.plan);
             return Err(StepError::permanent(refusal.cause, refusal.remedy));
         }
         self.key.check()?;
         let last = read_last_upgrade(&self.kube).map_err(refused)?;
+        if last
+            .iter()
+            .any(|it| matches!(&it.upgrade_spec.plan.work, Work::Upgrade(it) if it.leaves_unsigned_release))
+        {
+            return Err(StepError::permanent(
+                "cannot roll back: the previous image has an agent from before release 0.3.0; nothing was changed",
+                "run `kindling upgrade rollback` with release 0.5.0",
+            ));
+        }
         last.iter().try_for_each(|last| self.verify(last, Command::Rollback))?;
         Ok(last)
     }
@@ -235,7 +244,7 @@ fn changes_state(upgrade_state: &UpgradeState, command: Command) -> Result<bool,
         }
     };
     let plan = &upgrade_state.upgrade_spec.plan;
-    let remedy = if plan.work.is_upgrade() { remedy } else { "run `kindling rollout status`" };
+    let remedy = if plan.changes_image() { remedy } else { "run `kindling rollout status`" };
     Err(StepError::permanent(format!("cannot {}: the {} {what}", verb(command), plan.title()), remedy))
 }
 

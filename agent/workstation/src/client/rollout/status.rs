@@ -7,7 +7,7 @@ use serde::Serialize;
 use host::api::upgrade::UpgradeState;
 use model::error::Exit;
 use model::text::output::plain;
-use model::upgrade::{NodeState, NodeStatus, Phase, State, Task, UpgradeSpec, Work};
+use model::upgrade::{Kind, NodeState, NodeStatus, Phase, State, Task, UpgradeSpec};
 
 /// Why a node failed, or why the upgrade stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
@@ -35,7 +35,7 @@ struct NodeDetail {
 #[derive(Debug, PartialEq, Serialize)]
 pub struct Status {
     version: u32,
-    pub work: Work,
+    pub work: Kind,
     #[serde(skip)]
     title: String,
     /// Empty unless `work` has an image.
@@ -71,7 +71,7 @@ impl Status {
             let task = member.assignment(&upgrade_spec.plan).map(|assignment| assignment.task);
             let has_failed = member.failed(upgrade_spec).is_some() || task == Some(Task::Revert);
             (has_failed && !member.is_skipped(&upgrade_spec.plan)).then_some(match task {
-                _ if upgrade_spec.plan.work == Work::Apply => Reason::ApplyFailed,
+                _ if upgrade_spec.plan.kind() == Kind::Apply => Reason::ApplyFailed,
                 // Workers stage the image without an assignment.
                 None | Some(Task::Stage) => Reason::StageFailed,
                 Some(Task::Etcd) => Reason::EtcdFailed,
@@ -89,14 +89,14 @@ impl Status {
         // A rollback finishes without the workers that it cannot change, and names them in `message`.
         let is_left_out = |member: &NodeStatus| {
             member.is_skipped(plan)
-                || (plan.is_rollback && phase == Phase::Done && !member.runs_target_image(plan))
+                || (plan.is_rollback() && phase == Phase::Done && !member.runs_target_image(plan))
         };
         // A rollback does not repair a node that has never left the previous image.
         let is_changed = |member: &NodeStatus| {
-            plan.work != Work::Stage
+            plan.kind() != Kind::Stage
                 && plan.includes(&member.name)
                 && !is_left_out(member)
-                && (member.ready || !plan.is_rollback)
+                && (member.ready || !plan.is_rollback())
         };
         let names = |is_selected: &dyn Fn(&NodeStatus) -> bool| {
             members.iter().filter(|it| is_selected(it)).map(|it| it.name.clone()).collect()
@@ -105,9 +105,9 @@ impl Status {
             version: 1,
             changed: names(&is_changed),
             left_out: names(&is_left_out),
-            work: upgrade_spec.plan.work,
+            work: plan.kind(),
             title: upgrade_spec.plan.title(),
-            image: upgrade_spec.plan.image.clone(),
+            image: plan.image().unwrap_or_default().to_owned(),
             state,
             reason: (state == State::Stopped)
                 .then(|| members.iter().find_map(failure).unwrap_or(Reason::TimedOut)),

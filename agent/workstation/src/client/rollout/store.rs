@@ -71,7 +71,7 @@ pub fn write(
     super::node_policy::install(kube)?;
     base.swap(kube, |last| {
         if let Some(last) =
-            last.filter(|it| it.upgrade_spec.plan.work.is_upgrade() && !upgrade_spec.plan.work.is_upgrade())
+            last.filter(|it| it.upgrade_spec.plan.changes_image() && !upgrade_spec.plan.changes_image())
         {
             let ConfigMap { metadata, data } = kube.config_map(KUBE_SYSTEM, NAME)?;
             // Otherwise the write below fails too.

@@ -107,7 +107,7 @@ impl<'a> SeedSource<'a> {
         let needs_token = nodes.iter().any(|it| it.role.runs_kubelet());
         let expired = if life != Life::Running && needs_token { Expired::Refused } else { Expired::Token };
         Secrets::load_with(self.secrets_file, Some(self.cluster), OffsetDateTime::now_utc(), expired)?;
-        existing::check(&self.access.file.directory().seeds(), self.secrets)?;
+        existing::check_some(&self.access.file.directory().seeds(), self.secrets, [])?;
         let mut problems = Vec::new();
         for node in nodes {
             let problem =

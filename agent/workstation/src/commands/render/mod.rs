@@ -224,7 +224,11 @@ impl RenderOptions {
 
     /// Returns whether the seeds in `out`, if there are any, belong to this cluster.
     fn check_seeds(&self, secrets: &Secrets, out: &Path, check: IdentityCheck) -> Result<bool, CliError> {
-        let Err(error) = existing::check(out, secrets) else { return Ok(true) };
+        let result = match self.node.as_deref() {
+            Some(node) => existing::check_some(out, secrets, [node]),
+            None => existing::check(out, secrets),
+        };
+        let Err(error) = result else { return Ok(true) };
         if check != IdentityCheck::NewCluster {
             return Err(error.into());
         }

@@ -20,13 +20,11 @@ use crate::upgrade::plan::machines_of;
 use crate::upgrade::rollback::{Decision, Observation, plan_rollback};
 use crate::upgrade::{resume, slots};
 use host::api::cluster_configuration::{self, ClusterConfiguration};
-use host::api::kept;
 use host::api::read::Reader;
 use host::api::upgrade::{node_status, read};
-use host::error::StepError;
 use model::error::{CliResult, Exit};
 use model::text::output::DRY_RUN;
-use model::upgrade::{NO_ROLLBACK_REMEDY, NodeStatus, Plan};
+use model::upgrade::{NodeStatus, Plan};
 
 pub fn run(
     session: &Session,
@@ -62,7 +60,7 @@ pub fn run(
         }
     };
     overrides.apply(&mut spec.plan);
-    check_and_print(session, &spec.plan)?;
+    print_plan(session, &spec.plan);
     let mut warnings = observation.warnings(&spec.plan);
     // The forecast refuses no rollback.
     let forecast = Forecast::check(kube, &spec.plan, &mut Vec::new(), &mut warnings);
@@ -72,7 +70,7 @@ pub fn run(
         session.console.print(format!("would start this rollback\n{DRY_RUN}"));
         let mut status = match &current {
             Some(state) => json!(Status::new(state, &watch::members(kube, state).map_err(refused)?)),
-            None => json!({ "version": 1, "state": "ready", "image": spec.plan.image }),
+            None => json!({ "version": 1, "state": "ready", "image": spec.plan.image() }),
         };
         (status["warnings"], status["disruptions"]) = (json!(warnings), json!(forecast.effects()));
         session.console.event(&status);
@@ -90,20 +88,9 @@ pub fn run(
     Ok(ending.finish(&session.watch(Some(&spec.plan.id))?))
 }
 
-fn check_and_print(session: &Session, plan: &Plan) -> Result<(), StepError> {
-    let Plan { image, from, kubernetes, .. } = plan;
-    // A restore removes the backup that the upgrade made.
-    if plan.downgrades_kubernetes() && !kept::can_restore(&session.kube, *kubernetes).map_err(refused)? {
-        return Err(StepError::permanent(
-            format!(
-                "cannot roll back: the cluster has no backup of its configuration for Kubernetes {kubernetes}; nothing was changed"
-            ),
-            NO_ROLLBACK_REMEDY,
-        ));
+fn print_plan(session: &Session, plan: &Plan) {
+    session.console.print(format!("roll back to image {}", plan.image().unwrap_or_default()));
+    if plan.changes_kubernetes() {
+        session.console.print(format!("downgrade Kubernetes from {} to {}", plan.from(), plan.kubernetes));
     }
-    session.console.print(format!("roll back to image {image}"));
-    if plan.downgrades_kubernetes() {
-        session.console.print(format!("downgrade Kubernetes from {from} to {kubernetes}"));
-    }
-    Ok(())
 }

@@ -120,8 +120,30 @@ pub fn mac_address(directory: &Path) -> Option<String> {
 
 /// Fails unless every seed and kubeconfig in `directory` belongs to the cluster of `secrets`, now or before a rotation.
 pub fn check(directory: &Path, secrets: &Secrets) -> Result<(), ExistingError> {
+    check_files(read_all(directory)?, secrets)
+}
+
+/// Like [`check`], for a command that replaces only the seeds of the nodes `names`. One further seed shows which cluster
+/// the directory belongs to.
+pub fn check_some<'n>(
+    directory: &Path,
+    secrets: &Secrets,
+    names: impl IntoIterator<Item = &'n str>,
+) -> Result<(), ExistingError> {
+    let names = BTreeSet::from_iter(names);
+    let (replaced, others): (Vec<_>, Vec<_>) = all_nodes(directory)?
+        .into_iter()
+        .partition(|path| path.file_name().and_then(|it| it.to_str()).is_some_and(|it| names.contains(it)));
+    let sample = others.into_iter().find(|it| seed_files(it).next().is_some());
+    check_files(read_with_kubeconfig(directory, replaced.into_iter().chain(sample).collect()), secrets)
+}
+
+fn check_files(
+    files: impl Iterator<Item = Result<Rendered, ExistingError>>,
+    secrets: &Secrets,
+) -> Result<(), ExistingError> {
     let (identity, others) = (secrets.identity(), secrets.other_fingerprints());
-    for file in read_all(directory)? {
+    for file in files {
         let Rendered { path, identity: found, .. } = file?;
         if let Some(mismatch) = identity.mismatch(&found.without(&others)) {
             return Err(ExistingError::OtherCluster { path, mismatch });
@@ -137,9 +159,19 @@ pub fn check(directory: &Path, secrets: &Secrets) -> Result<(), ExistingError> {
 pub fn read_all(
     directory: &Path,
 ) -> Result<impl Iterator<Item = Result<Rendered, ExistingError>> + use<>, ExistingError> {
-    let nodes = [nodes(directory)?, nodes(&directory.join(VSPHERE))?].concat();
+    Ok(read_with_kubeconfig(directory, all_nodes(directory)?))
+}
+
+fn all_nodes(directory: &Path) -> Result<Vec<PathBuf>, ExistingError> {
+    Ok([nodes(directory)?, nodes(&directory.join(VSPHERE))?].concat())
+}
+
+fn read_with_kubeconfig(
+    directory: &Path,
+    nodes: Vec<PathBuf>,
+) -> impl Iterator<Item = Result<Rendered, ExistingError>> + use<> {
     let kubeconfig = Some(directory.join(KUBECONFIG)).filter(|path| may_exist(path));
-    Ok(nodes.into_iter().flat_map(|node| read_node(&node)).chain(kubeconfig.map(|path| read(&path))))
+    nodes.into_iter().flat_map(|node| read_node(&node)).chain(kubeconfig.map(|path| read(&path)))
 }
 
 /// Reads the files of one node's seed.

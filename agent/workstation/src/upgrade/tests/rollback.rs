@@ -21,7 +21,10 @@ impl Scene {
     fn stopped(image: &str, changed: usize) -> Self {
         let (mut last, mut members) = stopped(&format!("v{}", &image[..6]), changed);
         let plan = &mut last.upgrade_spec.plan;
-        (plan.image, plan.before) = (image.into(), Some(OLD.into()));
+        plan.work = Work::Upgrade(Upgrade {
+            before: Some(OLD.into()),
+            ..Upgrade::new(image, Source::default(), plan.from())
+        });
         plan.windows = vec!["Sat 22:00-04:00".parse().expect("a window")];
         members.iter_mut().for_each(|it| it.image = Some(OLD.into()));
         let staged = Slots { running: OLD.into(), ..Slots::default() };
@@ -32,7 +35,10 @@ impl Scene {
     fn upgraded(image: &str) -> Self {
         let mut scene = Self::stopped(image, 0).ended(DesiredState::Run);
         (0..4).for_each(|at| {
-            scene.boot(at, Slots { running: image.into(), previous: Some(OLD.into()), failed: None })
+            scene.boot(
+                at,
+                Slots { running: image.into(), previous: Some(OLD.into()), failed: None, staged: None },
+            )
         });
         scene
     }
@@ -42,7 +48,10 @@ impl Scene {
         let mut scene = Self::upgraded(NEW);
         *scene.recorded() = scene.plan().expect("a rollback");
         (0..count).for_each(|at| {
-            scene.boot(at, Slots { running: OLD.into(), previous: None, failed: Some(NEW.into()) })
+            scene.boot(
+                at,
+                Slots { running: OLD.into(), previous: None, failed: Some(NEW.into()), staged: None },
+            )
         });
         scene.ended(desired_state)
     }
@@ -86,8 +95,8 @@ impl Scene {
     #[track_caller]
     fn assert_returns_to_old_image(&self) {
         let plan = self.plan().expect("a rollback");
-        assert_eq!((plan.image.as_str(), plan.before.as_deref()), (OLD, Some(NEW)));
-        assert!(plan.is_rollback && !plan.changes_kubernetes() && plan.windows.is_empty(), "{plan:?}");
+        assert!(matches!(&plan.work, Work::Rollback(it) if it.image == OLD && it.faulty == NEW), "{plan:?}");
+        assert!(plan.is_rollback() && !plan.changes_kubernetes() && plan.windows.is_empty(), "{plan:?}");
     }
 
     #[track_caller]
@@ -130,7 +139,8 @@ fn finished_rollback_is_repeated_only_for_a_worker_that_it_has_left_behind() {
 fn stored_rollback_to_the_faulty_image_is_reversed() {
     for count in [1, 3] {
         let mut scene = Scene::rolled_back(count, DesiredState::Abort);
-        (scene.recorded().image, scene.recorded().before) = (NEW.into(), Some(OLD.into()));
+        let Work::Rollback(rollback) = &mut scene.recorded().work else { panic!("not a rollback") };
+        (rollback.image, rollback.faulty) = (NEW.into(), OLD.into());
         scene.assert_returns_to_old_image();
     }
 }
@@ -140,7 +150,8 @@ fn slots_decide_whatever_the_last_plan_is() {
     // A repeated upgrade, and an upgrade of a worker that joined with an older image.
     for before in [None, Some("1.36.3-0".to_owned())] {
         let mut scene = Scene::upgraded(NEW);
-        scene.recorded().before = before;
+        let Work::Upgrade(upgrade) = &mut scene.recorded().work else { panic!("not an upgrade") };
+        upgrade.before = before;
         scene.assert_returns_to_old_image();
     }
     // A later upgrade was aborted before its first download.
@@ -183,7 +194,9 @@ fn upgrade_that_has_changed_no_node_is_only_aborted() {
 fn minor_rollback_is_possible_while_a_control_plane_node_runs_the_previous_version() {
     let mut scene = Scene::stopped(NEXT_MINOR, 2);
     let plan = scene.plan().expect("a rollback");
-    assert!(plan.downgrades_kubernetes() && plan.kubernetes.to_string() == "v1.36.3" && plan.image == OLD);
+    assert!(
+        plan.changes_kubernetes() && plan.kubernetes.to_string() == "v1.36.3" && plan.image() == Some(OLD)
+    );
     *scene.recorded() = plan.clone();
     assert_eq!(
         scene.ended(DesiredState::Abort).plan(),
@@ -195,14 +208,16 @@ fn minor_rollback_is_possible_while_a_control_plane_node_runs_the_previous_versi
     Scene::stopped(NEXT_MINOR, 3).assert_refused(cause);
     Scene { last: None, ..Scene::upgraded(NEXT_MINOR) }.assert_refused(cause);
     // Patch versions read each other's data.
-    assert!(Scene::stopped("1.36.4-1", 3).plan().expect("a rollback").downgrades_kubernetes());
+    assert!(Scene::stopped("1.36.4-1", 3).plan().expect("a rollback").changes_kubernetes());
 }
 
 #[test]
 fn rollback_is_accepted_during_a_task_unless_that_task_completes_the_control_plane() {
-    for (changed, is_possible) in [(0, true), (2, false)] {
+    for (changed, task, is_possible) in
+        [(0, Task::Boot, true), (2, Task::Boot, false), (2, Task::Kubeadm, false)]
+    {
         let mut scene = Scene::stopped(NEXT_MINOR, changed);
-        scene.members[2].assignment = Some(Assignment::new("a", 1, Task::Kubeadm, 0));
+        scene.members[2].assignment = Some(Assignment::new("a", 1, task, 0));
         assert!(scene.plan().is_ok(), "the task has failed");
         scene.last.as_mut().expect("a plan").phase = Phase::Running;
         assert_eq!(scene.plan().is_ok(), is_possible);

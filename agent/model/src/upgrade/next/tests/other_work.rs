@@ -2,13 +2,17 @@
 
 use super::*;
 use crate::config::change::Class;
-use crate::upgrade::Target;
+use crate::upgrade::{Apply, Target, Targets};
 
-fn rollout(work: Work, targets: &[(&str, Class)]) -> UpgradeSpec {
+fn apply(targets: Targets) -> Work {
+    Work::Apply(Apply { targets, ..Apply::default() })
+}
+
+fn rollout(work: fn(Targets) -> Work, targets: &[(&str, Class)]) -> UpgradeSpec {
     let targets =
         targets.iter().map(|&(name, class)| (name.to_owned(), Target { class, ..Target::default() }));
     let upgrade = upgrade_spec();
-    UpgradeSpec { plan: Plan::for_work("a", work, upgrade.plan.kubernetes, targets.collect()), ..upgrade }
+    UpgradeSpec { plan: Plan::new("a", upgrade.plan.kubernetes, work(targets.collect())), ..upgrade }
 }
 
 /// Returns the first task of each node, with the nodes that start together on one line.
@@ -18,7 +22,7 @@ fn batches(spec: &UpgradeSpec, mut members: Vec<NodeStatus>) -> Vec<String> {
         assert!(!actions.is_empty(), "the rollout is stuck after {lines:?}");
         let started = actions.into_iter().map(|action| {
             let Action::Assign(name, task) = action else { panic!("{action:?}") };
-            set_done(members.iter_mut().find(|it| it.name == name).unwrap(), spec.plan.work.last_step());
+            set_done(members.iter_mut().find(|it| it.name == name).unwrap(), Done::Confirmed);
             format!("{name} {task:?}")
         });
         lines.push(Vec::from_iter(started).join(", "));
@@ -37,7 +41,7 @@ fn only_targets_get_a_task_and_only_disruptive_classes_drain() {
     ];
     let members = [cluster(), vec![member("ha1"), member("ha2")]].concat();
     assert_eq!(
-        batches(&rollout(Work::Apply, &targets), members),
+        batches(&rollout(apply, &targets), members),
         ["ha1 Apply", "cp3 Drain", "cp1 Apply", "w2 Drain", "w3 Apply"]
     );
 }
@@ -46,7 +50,7 @@ fn only_targets_get_a_task_and_only_disruptive_classes_drain() {
 fn workers_reload_together_after_one_has_succeeded() {
     let workers = |class| ["w1", "w2", "w3"].map(|name| (name, class));
     assert_eq!(
-        batches(&rollout(Work::Apply, &workers(Class::Reload)), cluster()),
+        batches(&rollout(apply, &workers(Class::Reload)), cluster()),
         ["w1 Apply", "w2 Apply, w3 Apply"]
     );
     assert_eq!(
@@ -57,9 +61,10 @@ fn workers_reload_together_after_one_has_succeeded() {
 
 #[test]
 fn concurrent_change_starts_on_all_targets_unless_one_has_failed() {
-    let mut spec = rollout(Work::Apply, &["cp1", "cp2", "cp3"].map(|name| (name, Class::Reload)));
+    let mut spec = rollout(apply, &["cp1", "cp2", "cp3"].map(|name| (name, Class::Reload)));
     assert_eq!(batches(&spec, cluster()), ["cp2 Apply", "cp3 Apply", "cp1 Apply"]);
-    spec.plan.concurrent = true;
+    spec.plan.work =
+        Work::Apply(Apply { targets: spec.plan.targets().clone(), concurrent: true, ..Apply::default() });
     assert_eq!(batches(&spec, cluster()), ["cp1 Apply, cp2 Apply, cp3 Apply"]);
     let mut members = cluster();
     members[2].report = Some(Report {
@@ -74,7 +79,7 @@ fn concurrent_change_starts_on_all_targets_unless_one_has_failed() {
 
 #[test]
 fn next_node_waits_until_the_change_is_verified_and_committed() {
-    let spec = rollout(Work::Apply, &[("cp2", Class::Restart), ("cp3", Class::Restart)]);
+    let spec = rollout(apply, &[("cp2", Class::Restart), ("cp3", Class::Restart)]);
     for (task, done, ready, expected) in [
         (Task::Apply, Done::Nothing, true, None),
         (Task::Apply, Done::Applied, false, None),
@@ -96,8 +101,7 @@ fn next_node_waits_until_the_change_is_verified_and_committed() {
 
 #[test]
 fn reverted_node_is_uncordoned_and_is_retried_after_a_resume() {
-    let (spec, mut members) =
-        (rollout(Work::Apply, &[("w1", Class::Drain), ("w2", Class::Drain)]), cluster());
+    let (spec, mut members) = (rollout(apply, &[("w1", Class::Drain), ("w2", Class::Drain)]), cluster());
     members[3].assignment = Some(Assignment::new("a", 1, Task::Apply, 0));
     members[3].report = Some(Report {
         plan: "a".into(),
@@ -118,7 +122,7 @@ fn reverted_node_is_uncordoned_and_is_retried_after_a_resume() {
 #[test]
 fn failed_node_goes_first_and_alone_after_a_resume() {
     let targets = ["cp1", "cp2", "cp3", "w1", "w2", "w3"].map(|name| (name, Class::Restart));
-    let mut spec = UpgradeSpec { attempt: 2, ..rollout(Work::Apply, &targets) };
+    let mut spec = UpgradeSpec { attempt: 2, ..rollout(apply, &targets) };
     spec.plan.workers = 3;
     let after_failure_of = |index: usize| {
         let mut members = cluster();

@@ -1,29 +1,23 @@
-//! Implements `kindling take-turns`, the agent that performs this node's part of a cluster upgrade.
+//! Implements `kindling maintain`, which runs the node's [`duties`] and its tasks in a rollout.
 
 use std::time::Duration;
 
-use super::follow_ledger;
-use super::restore::recover_after_restore;
+use super::duties::{self, When};
 use super::support::{load_spec, lock};
 use crate::rollout::coordinator::Coordinator;
-use crate::rollout::node::{NodeUpgrader, host_report, stage};
+use crate::rollout::node::{NodeUpgrader, host_report};
 use crate::rollout::state::{POLL_INTERVAL, sleep_until_woken, upgrade_state, wait_for_start};
-use crate::system::control_planes;
-use crate::system::dhcp;
 use crate::system::facts::{Facts, facts_error};
 use crate::system::files;
-use crate::system::health::servers;
 use crate::system::identity;
-use crate::system::snapshots::take::Snapshotter;
-use crate::system::systemd::{self, Action};
-use crate::system::{data_disks, disk_space};
+use crate::system::systemd;
 use host::api::upgrade::UpgradeState;
 use host::error::StepError;
 use host::linux::Linux;
 use host::{Host, exists};
 use model::error::{CliResult, Diagnostic, Exit};
 use model::file_spec::FileSpec;
-use model::paths::{KUBELET_CONF, ROLE_FILE, UPGRADE_PHASE, unit};
+use model::paths::{FENCED, KUBELET_CONF, RESTORING, ROLE_FILE, UPGRADE_PHASE, unit};
 use model::ports::UPGRADE;
 use model::role::{NodeSpec, Role};
 use model::upgrade::Phase;
@@ -39,17 +33,16 @@ const MAX_AGENT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often to check for a rollback while the agent is still configuring this node.
 const ROLLBACK_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Performs this node's upgrade tasks. Returns when the upgrade finishes or is stopped, or when the node starts to
+/// Performs this node's duties, and then its tasks in a rollout. Returns when the rollout finishes or is stopped, or when the node starts to
 /// reboot.
 ///
 /// A systemd timer starts this command every minute. If no upgrade is in progress, the command exits, unless
 /// `should_wait` is set. Workers never wait: there may be thousands, and they are the last to receive a task.
-pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
+pub fn run(should_wait: bool) -> CliResult {
     let host = Linux::reusing_connections();
     let spec = load_spec(ROLE_FILE.as_ref(), &host)?;
     let is_node = spec.kubernetes().is_some();
-    maintain_disks(&host, &spec);
-    servers::discover(&host, &spec);
+    let _ = duties::run(When::Always, &host, &spec, None)?;
     // Without kubelet.conf, this node has not joined the cluster yet.
     if is_node && !exists(&host, KUBELET_CONF).unwrap_or(false) {
         return Ok(Exit::Done);
@@ -57,24 +50,8 @@ pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
     wait_for_agent(&host, &spec);
     // The agent may have replaced the settings of an outdated seed.
     let spec = load_spec(ROLE_FILE.as_ref(), &host)?;
-    if dhcp::reboot_if_changed(&host, &spec)? {
+    if duties::run(When::Joined, &host, &spec, None)?.is_break() {
         return Ok(Exit::Done);
-    }
-    if let Err(error) = dhcp::announce_to_flannel(&host, &spec) {
-        log::warn!("cannot announce the DHCP address to flannel: {}", StepError::from(error));
-    }
-    // This command already polls the cluster every minute, so it also checks for a restore, for new control plane nodes
-    // and for a snapshot request.
-    if is_node && recover_after_restore(&host, &spec)? {
-        return Ok(Exit::Done);
-    }
-    if let Err(error) = control_planes::refresh(&host, &spec) {
-        log::debug!("cannot update the list of control plane nodes: {error}");
-    }
-    if (Snapshotter { host: &host, spec: &spec }).is_requested()
-        && let Err(error) = host.run(&systemd::command(Action::QueueStart, unit::SNAPSHOT))
-    {
-        eprintln!("kindling: {error}");
     }
     match read_and_record_phase(&host, &spec) {
         Some(UpgradeState { phase: Phase::Running, upgrade_spec, .. }) => {
@@ -83,12 +60,14 @@ pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
             }
         }
         last => {
-            follow_ledger::while_idle(&host, &spec, last.as_ref());
-            stage::discard_if_aborted(&host, last.as_ref())?;
+            let is_in_restore = [FENCED, RESTORING].iter().any(|path| exists(&host, path).unwrap_or(true));
+            if !is_in_restore && systemd::is_active(&host, unit::AGENT) {
+                let _ = duties::run(When::Idle, &host, &spec, last.as_ref())?;
+            }
             let has_started =
                 should_wait && !matches!(spec.role, Role::Worker(_)) && wait_for_start(&host, &spec);
             // Repeat the checks above, because the node may have changed during the wait.
-            return if has_started { run_upgrade_agent(false) } else { Ok(Exit::Done) };
+            return if has_started { run(false) } else { Ok(Exit::Done) };
         }
     }
     // Do not upgrade while another cluster's seed is attached. After the reboot, the agent would reject that seed, and
@@ -144,12 +123,6 @@ pub fn run_upgrade_agent(should_wait: bool) -> CliResult {
     }
 }
 
-fn maintain_disks(host: &dyn Host, spec: &NodeSpec) {
-    let disks = spec.kubernetes().into_iter().flat_map(|it| &it.host.disks);
-    let results = disks.map(|disk| data_disks::grow(host, disk)).chain([disk_space::keep_reserve(host)]);
-    results.filter_map(Result::err).for_each(|error| log::warn!("{error}"));
-}
-
 /// Reads the upgrade state, and saves its phase for the node's metrics.
 fn read_and_record_phase(host: &dyn Host, spec: &NodeSpec) -> Option<UpgradeState> {
     let state = upgrade_state(host, spec);
@@ -167,7 +140,7 @@ fn read_and_record_phase(host: &dyn Host, spec: &NodeSpec) -> Option<UpgradeStat
 /// The systemd unit is not ordered after the agent, because the agent never finishes on a node whose API server is broken.
 fn wait_for_agent(host: &dyn Host, spec: &NodeSpec) {
     let is_rollback =
-        |state: UpgradeState| state.phase == Phase::Running && state.upgrade_spec.plan.is_rollback;
+        |state: UpgradeState| state.phase == Phase::Running && state.upgrade_spec.plan.is_rollback();
     let mut next_check = host.now() + ROLLBACK_CHECK_INTERVAL;
     let mut interval = Duration::from_millis(250);
     while systemd::is_activating(host, unit::AGENT) {

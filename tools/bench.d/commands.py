@@ -1,0 +1,74 @@
+"""Each command that has no benchmark of its own: on cluster files with 5 and with 1,003 nodes, and on a running cluster."""
+
+import json
+import os
+import pathlib
+import subprocess
+import tempfile
+import time
+from statistics import median
+from typing import Any
+
+from report import table
+
+LOG = pathlib.Path("build/bench/commands.log")
+WORKERS = (2, 1000)
+OFFLINE = ["check", "plan --node worker-1", "render", "render", "render --node worker-1", "kubeconfig", "secrets renew",
+           "secrets rotate-encryption-key", "explain", "schema"]
+
+
+def write_cluster(directory: pathlib.Path, workers: int) -> None:
+    (directory / "cluster.toml").write_text(f"""\
+version = 1
+name = "timed"
+kubernetes = "v1.37.2"
+
+[endpoint]
+vip = "10.0.0.10"
+by = "stacked"
+
+[nodes]
+cp1 = {{ role = "control-plane", address = "10.0.0.11/16" }}
+cp2 = {{ role = "control-plane", address = "10.0.0.12/16" }}
+cp3 = {{ role = "control-plane", address = "10.0.0.13/16" }}
+
+[pools.worker]
+count = {workers}
+addresses = "10.0.1.1-10.0.8.254/16"
+""")
+
+
+def time_offline(workers: int) -> dict[str, float]:
+    """The commands run in a network namespace without interfaces, so that they dial no address."""
+    seconds: dict[str, float] = {}
+    with tempfile.TemporaryDirectory() as directory, LOG.open("a") as log:
+        for command in ["new . --example demo", *OFFLINE]:
+            start = time.monotonic()
+            arguments = ["unshare", "--net", os.environ["KINDLING"], *command.split()]
+            if subprocess.run(arguments, cwd=directory, stdout=subprocess.DEVNULL, stderr=log, check=False).returncode:
+                raise SystemExit(f"bench: kindling {command} failed; see {LOG}")
+            seconds[f"{command}, again" if command in seconds else command] = time.monotonic() - start
+            if command.startswith("new"):
+                write_cluster(pathlib.Path(directory), workers)
+    return seconds
+
+
+def measure(count: int) -> dict[str, Any]:
+    """The commands on the running cluster run once, because some take minutes."""
+    LOG.write_text("")
+    offline = {workers: [time_offline(workers) for _ in range(count)] for workers in WORKERS}
+    with LOG.open("a") as log:
+        command = ["tests/cluster/ha", "stacked", "bootstrap", "time_commands", "time_identity_rotation"]
+        if subprocess.run(command, stdout=log, stderr=log, check=False).returncode:
+            raise SystemExit(f"bench: a command failed; see {LOG}")
+    live = map(json.loads, pathlib.Path("build/ha-stacked/seconds").read_text().splitlines())
+    return {"offline": offline, "live": {run["name"]: run["seconds"] for run in live}}
+
+
+def text(result: dict[str, Any]) -> str:
+    small, large = result["offline"].values()
+    rows = [["", *(f"{workers + 3} nodes" for workers in WORKERS)]]
+    rows += [[name, *(f"{median(run[name] for run in runs):.2f}" for runs in (small, large))] for name in small[0]]
+    live = [[name, f"{seconds:.1f}"] for name, seconds in result["live"].items()]
+    return "\n".join([f"Seconds without a cluster, median of {len(small)}", *table(rows),
+                      "Seconds on three control plane nodes and a worker", *table(live)])
