@@ -21,7 +21,7 @@ upgrade() {
         recorder=$!
     fi
     upgrade_under_clients
-    [[ $kindling == "${RELEASED_KINDLING-}" ]] || eventually "kubeadm has restarted no component" 1 kubeadm_restarted_nothing
+    [[ -n ${RELEASE-} ]] || eventually "kubeadm has restarted no component" 1 kubeadm_restarted_nothing
     [[ -n $minimum ]] || return 0
     kill "$recorder"
     cat "$work/etcd-versions"
