@@ -14,7 +14,7 @@ from report import table
 LOG = pathlib.Path("build/bench/commands.log")
 WORKERS = (2, 1000)
 OFFLINE = ["check", "plan --node worker-1", "render", "render", "render --node worker-1", "kubeconfig", "secrets renew",
-           "secrets rotate-encryption-key", "explain", "schema"]
+           "secrets rotate-encryption-key", "explain", "schema cluster"]
 
 
 def write_cluster(directory: pathlib.Path, workers: int) -> None:
@@ -26,6 +26,10 @@ kubernetes = "v1.37.2"
 [endpoint]
 vip = "10.0.0.10"
 by = "stacked"
+
+[network]
+gateway = "10.0.0.1"
+dns = ["10.0.0.1"]
 
 [nodes]
 cp1 = {{ role = "control-plane", address = "10.0.0.11/16" }}
@@ -45,7 +49,7 @@ def time_offline(workers: int) -> dict[str, float]:
         for command in ["new . --example demo", *OFFLINE]:
             start = time.monotonic()
             arguments = ["unshare", "--net", os.environ["KINDLING"], *command.split()]
-            if subprocess.run(arguments, cwd=directory, stdout=subprocess.DEVNULL, stderr=log, check=False).returncode:
+            if subprocess.run(arguments, cwd=directory, stdout=log, stderr=log, check=False).returncode:
                 raise SystemExit(f"bench: kindling {command} failed; see {LOG}")
             seconds[f"{command}, again" if command in seconds else command] = time.monotonic() - start
             if command.startswith("new"):

@@ -40,7 +40,7 @@ pub struct Offer {
     pub files: Vec<String>,
     /// `None` if the container images are available only as a bundle.
     pub archives: Option<ArchiveList>,
-    /// See [`crate::upgrade::Plan::etcd`].
+    /// See [`crate::upgrade::Update::etcd`].
     pub etcd: Option<String>,
 }
 

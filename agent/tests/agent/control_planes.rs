@@ -9,7 +9,7 @@ use model::role::types::HostOrAddress;
 use model::role::{NodeSpec, Role};
 use model::status::State;
 use node::backup::restore::Restore;
-use node::system::control_planes::{current_or_known, known, refresh};
+use node::system::control_planes::{known, refresh};
 use node::system::snapshots::take::Snapshotter;
 use node::system::split_brain;
 use serde_json::json;
@@ -135,7 +135,8 @@ fn labeled_nodes_and_registered_peers_count_before_they_are_published() {
         node("w1", "10.0.0.21", "zone"),
     ];
     host.cluster.borrow_mut().answers.insert("/api/v1/nodes".into(), json!({ "items": nodes }));
-    assert_eq!(current_or_known(&host, &spec("cp1")), [ROLE_FILE_PEERS[0], ADDED]);
+    refresh(&host, &spec("cp1")).unwrap();
+    assert_eq!(known(&host, &without_peers()), [ROLE_FILE_PEERS[0], ADDED]);
 }
 
 #[test]
@@ -143,10 +144,9 @@ fn role_file_and_record_are_combined_while_the_api_is_down() {
     let (host, spec) = (control_plane(), spec("cp1"));
     publish_added_node(&host);
     refresh(&host, &spec).expect("the API responds");
-    assert_eq!(current_or_known(&host, &spec), [ADDED]);
     stop_cluster(&host);
     refresh(&host, &spec).expect_err("the API is down");
-    assert_eq!(current_or_known(&host, &spec), [ROLE_FILE_PEERS[0], ROLE_FILE_PEERS[1], ADDED]);
+    assert_eq!(known(&host, &spec), [ROLE_FILE_PEERS[0], ROLE_FILE_PEERS[1], ADDED]);
 }
 
 #[test]

@@ -67,6 +67,7 @@ fn live_values_are_those_that_etcd_serves_and_a_damaged_file_causes_no_panic() {
     let file = snapshot("large");
     assert!(live_values(&file).unwrap() == expected);
     assert_eq!(Database::open(Cursor::new(&file)).unwrap().revision().unwrap(), 14);
+    assert_eq!(Database::open(Cursor::new(&file)).unwrap().cluster_version().unwrap().major, 3);
 
     assert!(live_values(&file[..file.len() / 4]).is_err());
     let is_refused = |at: &usize| {

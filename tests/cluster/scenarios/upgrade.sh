@@ -143,7 +143,8 @@ cut_upgrade() {
     upgrade_under_clients
     kill "$cutter" || fail "the power could not be cut"
     cat "$work/cuts"
-    eventually "$(wc -l <"$work/cuts") power cuts, also inside of programs" 1 grep -q systemd-sysupda "$work/cuts"
+    eventually "$(wc -l <"$work/cuts") power cuts, also inside of programs" 1 grep -qE ': (systemd-sysupda|kubeadm)$' "$work/cuts"
+    [[ ${CUT_STEPS:-stage} != *stage* ]] || eventually "one was inside of the slot's write" 1 grep -q systemd-sysupda "$work/cuts"
 }
 
 upgrade_under_clients() {

@@ -114,7 +114,7 @@ pub struct Comparison {
     /// The objects, mounts and files that the change would remove.
     #[serde(default)]
     pub removals: Vec<String>,
-    /// Whether all nodes may take this change at the same time; see [`crate::upgrade::Plan::concurrent`]. An agent that
+    /// Whether all nodes may take this change at the same time; see [`crate::upgrade::Apply::concurrent`]. An agent that
     /// cannot read such a plan omits the field.
     #[serde(default)]
     pub concurrent: bool,

@@ -52,11 +52,7 @@ pub fn reconcile_version(client: &AdminClient<'_>, spec: &NodeSpec) -> Result<()
         "the snapshot was taken with Kubernetes {recorded}: updating kube-proxy, CoreDNS and the kubeadm configuration to Kubernetes {own}"
     );
     let facts = Facts::of_system(spec, host);
-    // During an upgrade, after `kubeadm upgrade` and before the reboot, the control plane is newer than the booted
-    // image. The matching kubeadm is then in the inactive slot.
-    let is_ahead = facts.kubeadm.is_some_and(|kubeadm| kubeadm.minor < own.minor);
-    let program: &[&str] = if is_ahead { &["kindling-slot", "run", "kubeadm"] } else { &["kubeadm"] };
-    let upgrade = Upgrade { host, spec, facts: &facts, to: own, program };
+    let upgrade = Upgrade { host, spec, facts: &facts, to: own, program: &["kubeadm"] };
     upgrade.update_addons(client, &format!("restore from {recorded}"))?;
     // Upload the kubeadm configuration last. It holds the version, so all phases run again after a power loss.
     for config in ["kubelet", "kubeadm"] {

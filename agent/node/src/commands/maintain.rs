@@ -22,7 +22,7 @@ use model::ports::UPGRADE;
 use model::role::{NodeSpec, Role};
 use model::upgrade::Phase;
 
-/// How long the upgrade agent waits before it exits. On a control plane node, a background thread coordinates the
+/// How long the command waits before it exits. On a control plane node, a background thread coordinates the
 /// upgrade. That thread needs this time to release its Lease, and to notify load balancers and external etcd nodes that
 /// the upgrade has finished.
 const SHUTDOWN_DELAY: Duration = Duration::from_secs(10);

@@ -58,16 +58,6 @@ pub fn known(host: &dyn Host, spec: &NodeSpec) -> Vec<Ipv4Addr> {
     })
 }
 
-/// Returns the addresses of the other control plane nodes from the Kubernetes API. If the query fails, falls back to
-/// [`known`], which reads the role file and the addresses that earlier queries saved on disk.
-///
-/// Returns an empty list if this node is not a control plane node.
-pub fn current_or_known(host: &dyn Host, spec: &NodeSpec) -> Vec<Ipv4Addr> {
-    let Some(role) = spec.control_plane() else { return Vec::new() };
-    let client = AdminClient::own_first(host, spec, role).ok();
-    client.and_then(|client| current(&client, spec).ok()).unwrap_or_else(|| known(host, spec))
-}
-
 /// Queries the Kubernetes API for the addresses of the other control plane nodes, and saves them in [`CONTROL_PLANES`]
 /// for [`known`] to read. If the query fails, that file is not changed.
 ///
