@@ -9,8 +9,6 @@ import time
 from statistics import median
 from typing import Any
 
-from report import table
-
 LOG = pathlib.Path("build/bench/commands.log")
 WORKERS = (2, 1000)
 OFFLINE = ["check", "plan --node worker-1", "render", "render", "render --node worker-1", "kubeconfig", "secrets renew",
@@ -71,8 +69,8 @@ def measure(count: int) -> dict[str, Any]:
 
 def text(result: dict[str, Any]) -> str:
     small, large = result["offline"].values()
-    rows = [["", *(f"{workers + 3} nodes" for workers in WORKERS)]]
-    rows += [[name, *(f"{median(run[name] for run in runs):.2f}" for runs in (small, large))] for name in small[0]]
-    live = [[name, f"{seconds:.1f}"] for name, seconds in result["live"].items()]
-    return "\n".join([f"Seconds without a cluster, median of {len(small)}", *table(rows),
-                      "Seconds on three control plane nodes and a worker", *table(live)])
+    lines = [f"Seconds with {WORKERS[0] + 3} and {WORKERS[1] + 3} nodes, without a cluster; median of {len(small)}"]
+    for name in small[0]:
+        lines.append(f"  {name:32}" + "".join(f"{median(run[name] for run in runs):8.2f}" for runs in (small, large)))
+    lines.append("Seconds on three control plane nodes and a worker")
+    return "\n".join(lines + [f"  {name:32}{seconds:8.1f}" for name, seconds in result["live"].items()])
