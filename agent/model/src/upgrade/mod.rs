@@ -19,18 +19,13 @@ mod stored;
 mod transition;
 mod work;
 
-use std::net::Ipv4Addr;
-
 use serde::{Deserialize, Serialize};
-
-use crate::config::FirstVersion;
-use crate::role::types::RoleName;
 
 pub use assignment::{Assignment, Baseline, Task};
 pub use next::{Action, MAX_PARALLEL_DOWNLOADS, Next, before_stop, left_behind, next};
 pub use node_state::NodeState;
 pub use node_status::NodeStatus;
-pub use plan::Plan;
+pub use plan::{ALL_NODES, Machine, Plan, Ramp};
 pub use transition::{Command, State, Transition};
 pub use work::{
     Apply, CLUSTER_STEP, FollowUp, Kind, Rollback, Source, Stage, Target, Targets, Update, Upgrade, Work,
@@ -44,26 +39,9 @@ pub const REPORT: &str = "kindling/upgrade";
 
 /// The default of [`Plan::health_timeout`].
 pub const HEALTH_TIMEOUT_MINUTES: u64 = 10;
-/// Replaces the list of nodes in [`Plan::unhealthy`] if a DaemonSet is unhealthy on too many nodes to list.
-pub const ALL_NODES: &str = "*";
 
 /// The remedy if a control plane node or an etcd node lacks the previous image.
 pub const NO_ROLLBACK_REMEDY: &str = "to undo the upgrade, bake the previous image again with `kindling image build --update --refresh`, and upgrade to it. An earlier Kubernetes version needs `kindling restore` with the pre-upgrade snapshot, on new disks with the previous image";
-
-/// Replaces [`Plan::workers`]. It has a version of its own, because an agent that ignores it is merely slower.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Ramp {
-    version: FirstVersion,
-    pub max_workers: usize,
-}
-
-/// A host without a Node object: a load balancer or an external etcd node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Machine {
-    pub role: RoleName,
-    pub address: Ipv4Addr,
-}
 
 /// The operator's choice to run, pause or abort the plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,19 +1,22 @@
 //! Defines a rollout's plan, and derives each node's tasks from it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
-use super::stored::Stored;
-use super::{ALL_NODES, Apply, Kind, Machine, Ramp, Stage, Target, Targets, Task, Update, Work};
+use super::{Apply, Kind, Stage, Target, Targets, Task, Update, Work};
+use crate::config::FirstVersion;
 use crate::config::change::{Class, Outage};
-use crate::role::types::KubernetesVersion;
+use crate::role::types::{KubernetesVersion, RoleName};
 use crate::window::Window;
+
+/// Replaces the list of nodes in [`Plan::unhealthy`] if a DaemonSet is unhealthy on too many nodes to list.
+pub const ALL_NODES: &str = "*";
 
 /// The rollout that the operator requested. After its start, only the source URL, `skip`, `force_drain` and `unhealthy`
 /// can change.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "Stored", into = "Stored")]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plan {
     pub id: String,
     /// The cluster's Kubernetes version after the rollout.
@@ -39,6 +42,21 @@ pub struct Plan {
     /// each with the names of the affected nodes. Their pods on those nodes do not block the rollout. The key of an
     /// add-on's Deployment is `Deployment NAMESPACE/NAME`.
     pub unhealthy: BTreeMap<String, BTreeSet<String>>,
+}
+
+/// Replaces [`Plan::workers`]. It has a version of its own, because an agent that ignores it is merely slower.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Ramp {
+    pub(super) version: FirstVersion,
+    pub max_workers: usize,
+}
+
+/// A host without a Node object: a load balancer or an external etcd node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Machine {
+    pub role: RoleName,
+    pub address: Ipv4Addr,
 }
 
 impl Plan {

@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::{
     Apply, FollowUp, Kind, Machine, Plan, Ramp, Rollback, Source, Stage, Target, Targets, Update, Upgrade,
@@ -25,7 +25,7 @@ const NEWEST_VERSION: u32 = 5;
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Stored {
+struct Stored {
     /// Version 1 has no such key.
     version: Option<u32>,
     id: String,
@@ -76,13 +76,14 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-impl TryFrom<Stored> for Plan {
-    type Error = String;
-
-    fn try_from(stored: Stored) -> Result<Self, String> {
+impl<'de> Deserialize<'de> for Plan {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let stored = Stored::deserialize(deserializer)?;
         let version = stored.version.unwrap_or(1);
         if version > NEWEST_VERSION {
-            return Err(format!("the plan has format version {version}, which needs a newer Kindling"));
+            return Err(de::Error::custom(format!(
+                "the plan has format version {version}, which needs a newer Kindling"
+            )));
         }
         let Stored { image, source, publisher_signature, etcd, from, before, targets, .. } = stored;
         let update = Update { image, source, publisher_signature, etcd };
@@ -115,6 +116,12 @@ impl TryFrom<Stored> for Plan {
             health_timeout: stored.health_timeout,
             unhealthy: stored.unhealthy,
         })
+    }
+}
+
+impl Serialize for Plan {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Stored::from(self.clone()).serialize(serializer)
     }
 }
 

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::kubeadm::{record_version, recorded_version};
+use super::role_version::{record_version, recorded_version};
 use crate::system::files;
 use crate::system::image::running;
 use crate::system::systemd::{self, Action};

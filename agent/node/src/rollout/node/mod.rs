@@ -11,6 +11,7 @@ pub mod kubeadm;
 mod new_faults;
 mod other_work;
 mod reboot;
+mod role_version;
 mod rollback;
 pub mod stage;
 pub mod traffic;

@@ -3,7 +3,7 @@
 //! An upgrade to the next minor version can be rolled back only while a control plane node still runs the previous
 //! version. kubeadm has not run by then, so its ConfigMaps differ from the previous ones at most in the patch version.
 
-use super::kubeadm::record_version;
+use super::role_version::record_version;
 use super::{NodeUpgrader, Outcome, fallback, version_switch};
 use crate::system::api::{api_error, retry_api};
 use crate::system::kubeadm_upgrade::cluster_version;

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::fallback;
-use super::kubeadm::{record_version, recorded_version};
+use super::role_version::{record_version, recorded_version};
 use crate::system::config::preview::Preview;
 use crate::system::config::{current_role, read_json, spec_of, write_json};
 use crate::system::facts::Facts;
