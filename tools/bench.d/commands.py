@@ -20,6 +20,7 @@ def write_cluster(directory: pathlib.Path, workers: int) -> None:
 version = 1
 name = "timed"
 kubernetes = "v1.37.2"
+pods = "10.128.0.0/9"
 
 [endpoint]
 vip = "10.0.0.10"
