@@ -26,6 +26,13 @@ upgrade() {
     kill "$recorder"
     cat "$work/etcd-versions"
     eventually "every etcd member ran $minimum or later before any ran the next minor version" 1 etcd_was_patched_first "$minimum"
+    [[ -n ${RELEASE-} ]] || ((${#control_planes[@]} > 1)) ||
+        eventually "the API was down only for etcd's patch release and for the reboot" 1 outages_at_most 2
+}
+
+# An outage is a gap of five seconds or more between two responses.
+outages_at_most() { # COUNT
+    jq -e --argjson most "$1" '[.reads.silences[] | split(" ")[1] | tonumber | select(. >= 5)] | debug | length <= $most' "$work/requests.json"
 }
 
 kubeadm_restarted_nothing() {
