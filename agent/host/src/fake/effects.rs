@@ -276,11 +276,11 @@ impl Host for Fake {
         0.5
     }
 
-    /// Answers as a network without other machines.
     fn is_held_elsewhere(&self, _: Ipv4Addr) -> io::Result<bool> {
         Ok(self.has("/fake/twin"))
     }
 
+    /// Answers as a network without other machines.
     fn ask_link(&self, _: &str, _: &[Ipv4Addr]) -> io::Result<crate::link::Heard> {
         Ok(crate::link::Heard::default())
     }

@@ -286,6 +286,12 @@ impl Fake {
         self.dead.get()
     }
 
+    /// Turns a power cut into the death of the process: the machine keeps its files and its running units.
+    pub fn keep_running(&self) {
+        self.dead.set(false);
+        self.interruption.set(None);
+    }
+
     /// Boots the machine. After a power cut the disk has what had reached it.
     pub fn boot(&self) {
         self.forget_kubelet();

@@ -62,6 +62,8 @@ pub const OPERATIONS: &str = "/run/kindling/operations";
 pub const UPGRADE_PHASE: &str = "/run/kindling/upgrade-phase";
 /// Exists if an operator has started a rollout, and the waiting rollout agent has not read the cluster since.
 pub const ROLLOUT_WAKE: &str = "/run/kindling/rollout-wake";
+/// Exists while a rollout task has stopped the kubelet.
+pub const ROLLOUT_STOPS_KUBELET: &str = "/run/kindling/rollout-stops-kubelet";
 /// The announced time of the API server pause that this node is waiting for.
 pub const ROLLOUT_PAUSE: &str = "/run/kindling/rollout-pause";
 

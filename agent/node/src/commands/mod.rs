@@ -70,9 +70,9 @@ pub enum Command {
         #[arg(long)]
         wait: bool,
     },
-    /// Resume the API server if a killed upgrade agent has left it paused (run by kindling-upgrade.service)
+    /// Resume the API server and start the kubelet if `maintain` was killed in a task (run by kindling-upgrade.service)
     #[command(hide = true)]
-    ResumeApiServer,
+    AfterMaintain,
     /// Report to keepalived whether this host should own the VIP (run by kindling-watcher.service)
     #[command(hide = true)]
     Watch,
@@ -99,9 +99,11 @@ impl Command {
                 let _lines = Lines::new();
                 maintain::run(wait)
             }
-            Self::ResumeApiServer => {
+            Self::AfterMaintain => {
                 let _lines = Lines::new();
-                crate::rollout::etcd_leader::resume_apiserver(&host::linux::Linux::default());
+                let host = host::linux::Linux::default();
+                crate::rollout::etcd_leader::resume_apiserver(&host);
+                crate::rollout::node::kubelet_guard::recover(&host)?;
                 Ok(Exit::Done)
             }
             Self::Watch => {

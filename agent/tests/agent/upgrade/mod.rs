@@ -22,8 +22,8 @@ use model::upgrade::{
     Assignment, DesiredState, Done, Kind, Machine, NodeStatus, Plan, Report, Rollback, Source, Task, Upgrade,
     UpgradeSpec, Work,
 };
-use node::rollout::node::NodeUpgrader;
 use node::rollout::node::fallback::restore_slot;
+use node::rollout::node::{NodeUpgrader, kubelet_guard};
 use node::rollout::state::upgrade_state;
 
 use crate::boot::reboot_and_recover;
@@ -321,6 +321,30 @@ fn a_power_cut_anywhere_is_gone_over() {
             assert!(report.failed.is_none(), "{name}, {cut:?} effect {n}: {report:?}");
             assert_eq!(format!("{:?}", report.done), format!("{last:?}"), "{name}, {cut:?} effect {n}");
         }
+    }
+}
+
+/// The process can be killed at any effect without a reboot. systemd then runs `kindling after-maintain`.
+#[test]
+fn a_killed_task_does_not_leave_the_kubelet_stopped() {
+    let is_running =
+        |host: &Fake| host.run(&Command::query("systemctl", ["is-active", "kubelet.service"])).is_ok();
+    for task in [Task::Etcd, Task::Boot] {
+        let (first, mut recovered) = (node("cp1"), 0);
+        give(&first, task);
+        for n in 1.. {
+            let host = first.clone();
+            host.cut_power_at(n, Cut::Before);
+            follow(&host, "cp1", &upgrade_spec());
+            if !host.was_cut() {
+                break;
+            }
+            host.keep_running();
+            recovered += usize::from(!is_running(&host));
+            kubelet_guard::recover(&host).unwrap();
+            assert!(is_running(&host), "{task:?}, effect {n}");
+        }
+        assert!(recovered > 0, "{task:?} never stopped the kubelet");
     }
 }
 

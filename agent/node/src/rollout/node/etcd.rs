@@ -2,6 +2,7 @@
 //!
 //! This step prepares for a minor upgrade of etcd, which etcd supports only from a sufficiently recent patch version.
 
+use super::kubelet_guard;
 use crate::system::api::log_wait;
 use crate::system::static_pods::stop_control_plane;
 use crate::system::systemd::{self, Action};
@@ -59,11 +60,13 @@ pub fn upgrade(
 /// Restarts the control plane with another etcd manifest, in the same order as a reboot. An API server cannot finish its
 /// requests without its etcd member, and the kubelet would wait for those requests before it starts the new member.
 fn replace_manifest(host: &dyn Host, text: String) -> Result<(), StepError> {
-    host.run(&systemd::command(Action::Stop, unit::KUBELET))?;
-    let replaced =
-        stop_control_plane(host).and_then(|()| files::write(host, &FileSpec::secret(ETCD_MANIFEST, text)));
-    host.run(&systemd::command(Action::Start, unit::KUBELET))?;
-    replaced.map(drop)
+    kubelet_guard::guard(host, || {
+        host.run(&systemd::command(Action::Stop, unit::KUBELET))?;
+        let replaced = stop_control_plane(host)
+            .and_then(|()| files::write(host, &FileSpec::secret(ETCD_MANIFEST, text)));
+        host.run(&systemd::command(Action::Start, unit::KUBELET))?;
+        replaced.map(drop)
+    })
 }
 
 /// Waits until this node's etcd member has quorum and its version satisfies the predicate `accepts`. Returns the

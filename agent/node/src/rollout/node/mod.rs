@@ -8,6 +8,7 @@ pub mod etcd_service;
 pub mod fallback;
 pub mod host_report;
 pub mod kubeadm;
+pub mod kubelet_guard;
 mod new_faults;
 mod other_work;
 mod reboot;

@@ -1,9 +1,9 @@
 //! Performs this node's tasks in a configuration change or a rolling reboot.
 
-use super::{NodeUpgrader, Outcome, stop_for_reboot};
+use super::{NodeUpgrader, Outcome};
 use crate::system::config::trial::{self, Verdict};
 use crate::system::maintenance::boot_id;
-use crate::system::{events, files, systemd};
+use crate::system::{files, systemd};
 use host::error::StepError;
 use host::read_text;
 use model::config::trial::{Phase, Trial};
@@ -59,9 +59,7 @@ impl NodeUpgrader<'_> {
         self.with_node_lock(plan, || {
             self.record_faults(plan);
             files::write(self.host, &FileSpec::public(UPGRADE_BOOTED, prefix + &boot))?;
-            events::record(self.host, self.spec, "Rebooting", &format!("rebooting for the {}", plan.title()));
-            stop_for_reboot(self.host, self.spec);
-            Ok(self.host.run(&systemd::reboot()).map(drop)?)
+            self.reboot(&format!("for the {}", plan.title()))
         })?;
         Ok(Outcome::Rebooting)
     }

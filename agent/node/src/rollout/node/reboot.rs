@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{NodeUpgrader, Outcome, traffic};
+use super::{NodeUpgrader, Outcome, kubelet_guard, traffic};
 use crate::system::containers;
 use crate::system::events;
 use crate::system::static_pods::stop_control_plane;
@@ -29,7 +29,7 @@ impl NodeUpgrader<'_> {
             self.host
                 .write(path, boot_marker(upgrade_spec).as_bytes(), 0o644)
                 .map_err(|error| StepError::file("write", path, &error))?;
-            self.reboot(image)
+            self.reboot(&format!("into image {image}"))
         })?;
         Ok(Outcome::Rebooting)
     }
@@ -45,17 +45,19 @@ impl NodeUpgrader<'_> {
         };
         self.with_node_lock(plan, || {
             self.slot(&["back", &baseline.image])?;
-            self.reboot(&baseline.image)
+            self.reboot(&format!("into image {}", baseline.image))
         })?;
         Ok(Outcome::Rebooting)
     }
 
-    fn reboot(&self, image: &str) -> Result<(), StepError> {
-        log::info!("rebooting into image {image}");
-        events::record(self.host, self.spec, "Rebooting", &format!("rebooting into image {image}"));
-        stop_for_reboot(self.host, self.spec);
-        self.host.run(&systemd::reboot())?;
-        Ok(())
+    pub(super) fn reboot(&self, purpose: &str) -> Result<(), StepError> {
+        let message = format!("rebooting {purpose}");
+        log::info!("{message}");
+        events::record(self.host, self.spec, "Rebooting", &message);
+        kubelet_guard::guard(self.host, || {
+            stop_for_reboot(self.host, self.spec);
+            Ok(self.host.run(&systemd::reboot()).map(drop)?)
+        })
     }
 
     /// Fails if this attempt has already rebooted the node into `image`. Call this only while another image is running.

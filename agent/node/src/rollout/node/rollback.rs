@@ -73,6 +73,9 @@ impl NodeUpgrader<'_> {
                 "to complete the upgrade, run `kindling upgrade SOURCE`. To return to the previous version instead, run `kindling restore` with an etcd snapshot from before the upgrade",
             ));
         }
+        if configured == version {
+            return Ok(());
+        }
         retry_api(self.host, || {
             let config_map = cluster_configuration::read(client).map_err(api_error)?;
             cluster_configuration::set_version(client, &config_map, version).map_err(api_error)
