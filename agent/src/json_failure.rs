@@ -19,6 +19,12 @@ pub fn of_result(result: &CliResult) {
     let object = match (result, output::printed()) {
         _ if !is_requested() => return,
         (Err(error), Printed::Nothing | Printed::Lines) => error.json(),
+        (Ok(Exit::Usage), Printed::Nothing) => CliError::new(
+            Exit::Usage,
+            "the change has not been confirmed",
+            "add --yes, or --confirm for `kindling destroy`",
+        )
+        .json(),
         (Ok(exit), Printed::Nothing) if *exit != Exit::Done => {
             CliError::new(*exit, "the command has not completed", "read its standard error").json()
         }

@@ -43,7 +43,7 @@ pub enum Command {
         feature = "workstation",
         command(
             about = "Change a running cluster to match its cluster file",
-            after_help = "Examples:\n  kindling apply --dry-run\n  kindling apply --cluster prod/cluster.toml --yes\n  kindling apply --direct cp1"
+            after_help = "Examples:\n  kindling apply --dry-run\n  kindling apply --cluster prod/cluster.toml --yes\n  kindling apply --direct --node cp1"
         )
     )]
     Apply {
@@ -138,9 +138,8 @@ pub struct Plan {
     target: workstation::commands::plan::PlanTarget,
     #[command(flatten)]
     role_file: RoleFileFlag,
-    /// Omit the content of the files
-    #[arg(long)]
-    short: bool,
+    #[command(flatten)]
+    options: node::commands::plan::Options,
 }
 
 #[derive(clap::Args)]
@@ -203,7 +202,7 @@ fn run(cli: Cli, matches: &clap::ArgMatches) -> CliResult {
         Command::Plan(plan) => match plan.target.node_spec(&cx, plan.role_file.explicit_path().is_some())? {
             Some(spec) => {
                 let facts = node::bootstrap::assumed_facts::assumed(&spec);
-                node::commands::plan::print_plan(&spec, &facts, plan.short);
+                node::commands::plan::print_plan(&spec, &facts, &plan.options);
                 Ok(Exit::Done)
             }
             None => run_on_node(Command::Plan(plan)),
@@ -282,7 +281,7 @@ fn run(cli: Cli, _: &clap::ArgMatches) -> CliResult {
 
 fn run_on_node(command: Command) -> CliResult {
     match command {
-        Command::Plan(plan) => node::commands::plan::plan_here(plan.role_file.path(), plan.short),
+        Command::Plan(plan) => node::commands::plan::plan_here(plan.role_file.path(), &plan.options),
         Command::Status(status) => node::commands::status::status(status.json, status.wait),
         Command::Snapshot { what: Snapshot::Now { here, dry_run, json, .. } } => here.run(dry_run, json),
         Command::Snapshot { what: Snapshot::List { json, .. } } => node::commands::snapshot::show(json),

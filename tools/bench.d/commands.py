@@ -12,7 +12,7 @@ from typing import Any
 LOG = pathlib.Path("build/bench/commands.log")
 WORKERS = (2, 1000)
 OFFLINE = ["check", "plan --node worker-1", "render", "render", "render --node worker-1", "kubeconfig", "secrets renew",
-           "secrets rotate-encryption-key", "explain", "schema cluster"]
+           "secrets rotate-encryption-key", "secrets recipients list", "explain", "schema cluster"]
 
 
 def write_cluster(directory: pathlib.Path, workers: int) -> None:

@@ -7,7 +7,12 @@ use std::path::{Path, PathBuf};
 
 /// Replaces the file, if there is one; its folder must be there.
 pub fn write(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    let temporary = Temporary::write(path, mode, |file| file.write_all(content))?;
+    write_by(path, mode, |file| file.write_all(content))
+}
+
+/// As [`write()`], for what does not fit into memory. If `fill` fails, nothing is replaced.
+pub fn write_by(path: &Path, mode: u32, fill: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
+    let temporary = Temporary::write(path, mode, fill)?;
     fs::rename(&temporary.path, path)?;
     sync_folder(path)
 }

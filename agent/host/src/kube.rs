@@ -308,7 +308,11 @@ impl Kube {
     }
 
     /// The body of a 2xx answer, read as it comes; `timeout` bounds all of it.
-    pub fn stream(&self, what: &Request<'_>, timeout: Duration) -> Result<impl Read + use<>, KubeError> {
+    pub fn stream(
+        &self,
+        what: &Request<'_>,
+        timeout: Duration,
+    ) -> Result<impl Read + Send + use<>, KubeError> {
         self.execute(what.path, self.build(what, timeout))
     }
 
@@ -385,10 +389,17 @@ impl Refusal {
 
 /// Why the server's certificate was refused, if it was.
 pub fn refused_certificate(error: &reqwest::Error) -> Option<&rustls::CertificateError> {
+    match tls_error(error)? {
+        rustls::Error::InvalidCertificate(why) => Some(why),
+        _ => None,
+    }
+}
+
+pub fn tls_error(error: &reqwest::Error) -> Option<&rustls::Error> {
     let mut next = std::error::Error::source(error);
     while let Some(error) = next {
-        if let Some(rustls::Error::InvalidCertificate(why)) = error.downcast_ref() {
-            return Some(why);
+        if let Some(error) = error.downcast_ref() {
+            return Some(error);
         }
         // An io::Error, which may stand in another one, names not what it wraps as its source, but that one's.
         next = match error.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref) {

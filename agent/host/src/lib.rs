@@ -22,6 +22,7 @@ pub mod linux;
 pub mod memory;
 mod pause;
 pub mod poll;
+pub mod probe;
 pub mod retry;
 pub mod role_file;
 pub mod route;

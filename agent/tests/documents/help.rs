@@ -74,6 +74,8 @@ fn every_command_that_changes_something_has_a_dry_run() {
         "etcd members",
         "etcd status",
         "operator list",
+        "secrets recipients list",
+        "node probe",
         "node status",
         "node logs",
         "node dmesg",

@@ -30,7 +30,9 @@ use workstation::project::cluster_file::Cluster;
 use workstation::project::cluster_file::schema;
 
 /// Blocks that cannot be checked: document, first line, why.
-const UNCHECKED: [(&str, &str, &str); 5] = [
+const UNCHECKED: [(&str, &str, &str); 7] = [
+    ("docs/first-application.md", "the shop is open", "tests/system/test_team.py compares it"),
+    ("docs/team.md", "on:", "tests/system/test_team.py runs its steps"),
     (
         "docs/qemu.md",
         "kindling[1/23] preflight: unchanged (0.1 s)",
@@ -55,7 +57,7 @@ const NO_COMMAND_LINES: [(&str, &str, &str); 1] =
     [("CONTRIBUTING.md", "kindling render --target", "only named: one of two words is missing")];
 
 /// Programs that documents may name besides ours.
-const OTHERS: [&str; 34] = [
+const OTHERS: [&str; 39] = [
     "age",
     "age-keygen",
     "apt-get",
@@ -65,8 +67,11 @@ const OTHERS: [&str; 34] = [
     "chmod",
     "cp",
     "curl",
+    "done",
     "etcdctl",
     "export",
+    "for",
+    "git",
     "govc",
     "gpg",
     "install",
@@ -78,6 +83,7 @@ const OTHERS: [&str; 34] = [
     "ls",
     "mkdir",
     "mv",
+    "openssl",
     "qemu-img",
     "qemu-system-x86_64",
     "read",
@@ -88,6 +94,7 @@ const OTHERS: [&str; 34] = [
     "source",
     "ssh",
     "systemctl",
+    "tar",
     "virsh",
     "virt-install",
 ];
@@ -120,6 +127,10 @@ fn documents() -> Vec<(String, Document)> {
 /// The command lines of a block: all of it, or where output is shown too, what stands behind a prompt.
 fn lines(block: &Block) -> Vec<String> {
     let text = block.text.replace("\\\n", " ");
+    // A here-document is a command's input.
+    let parts =
+        text.split("\nEOF\n").map(|part| part.split_once("<<'EOF'").map_or(part, |(before, _)| before));
+    let text = Vec::from_iter(parts).join("\n");
     let prompt = |line: &str| line.strip_prefix("$ ").or_else(|| line.strip_prefix("# ")).map(str::to_owned);
     match block.language.as_str() {
         "sh" | "bash" | "" => {
@@ -153,7 +164,11 @@ fn wrong(command: &shell::Command, targets: &BTreeSet<String>, only_named: bool)
     let words = &command.0;
     match command.program() {
         "kindling" => {
-            let arguments = ["kindling"].into_iter().chain(words[1..].iter().map(String::as_str));
+            let arguments =
+                ["kindling"].into_iter().chain(words[1..].iter().map(|word| match word.as_str() {
+                    "$USER" | "$COLLEAGUE" => "alice",
+                    word => word,
+                }));
             match command_line::Cli::try_parse_from(arguments) {
                 Ok(_) => None,
                 // asked for help, or for the version

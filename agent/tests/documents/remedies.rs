@@ -157,8 +157,8 @@ fn is_placeholder(word: &str) -> bool {
 
 /// Returns why `kindling` would not run with `arguments` on the workstation.
 fn kindling_problem(arguments: &[&str]) -> Option<String> {
-    /// Each placeholder is tried as a node name, a service, a number, a duration, a socket address and an ID.
-    const SAMPLES: &[&str] = &["cp1", "kubelet", "1", "10m", "127.0.0.1:8080", "k3x9a1b2c4"];
+    /// Each placeholder is tried as a node name, a service, a number, a duration, a socket address, an ID and a role.
+    const SAMPLES: &[&str] = &["cp1", "kubelet", "1", "10m", "127.0.0.1:8080", "k3x9a1b2c4", "viewer"];
     let mut definition = command();
     let name = *arguments.first()?;
     if NODE_SUBCOMMANDS.contains(&name)

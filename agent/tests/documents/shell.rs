@@ -73,7 +73,8 @@ fn end(words: &mut Vec<String>, commands: &mut Vec<Command>) {
         let name = word.split_once('=').map_or("", |(name, _)| name);
         !name.is_empty() && name.bytes().all(|b| b.is_ascii_uppercase() || b == b'_' || b.is_ascii_digit())
     };
-    let start = kept.iter().position(|word| !assignment(word) && word != "sudo" && word != "...");
+    let start =
+        kept.iter().position(|word| !assignment(word) && !["sudo", "do", "..."].contains(&word.as_str()));
     if let Some(start) = start {
         commands.push(Command(kept.split_off(start)));
     }

@@ -26,6 +26,7 @@ const LINES: &[&str] = &[
     "node cancel master1 k3v9x0q7mb",
     "node dmesg master1",
     "node logs master1",
+    "node probe localhost --node master1",
     "node prune node1 --dry-run",
     "node rejoin master1 --dry-run",
     "node remove node1 --dry-run",
@@ -37,6 +38,7 @@ const LINES: &[&str] = &[
     "node unfence master1",
     "node update-kubelet node1",
     "operator add on-call --role viewer",
+    "operator login alice",
     "operator revoke admin --dry-run",
     "plan --node master1",
     "power on master1",
@@ -48,6 +50,8 @@ const LINES: &[&str] = &[
     "restore cluster.toml --dry-run",
     "schema cluster",
     "secrets destroy-encryption-key key-00000000 --dry-run",
+    "secrets recipients add age1k4swehlvh267eecal4ppkf3tjn50ktek060y2uhsadr3h3evysrq8td5ms --dry-run",
+    "secrets recipients remove age1k4swehlvh267eecal4ppkf3tjn50ktek060y2uhsadr3h3evysrq8td5ms --dry-run",
     "secrets recover --secrets recovered.toml",
     "snapshot verify cluster.toml",
     "up --dry-run",
@@ -70,7 +74,7 @@ fn all_lines(workstation: &Workstation) -> Vec<String> {
         let is_listed =
             lines.iter().any(|line| format!("{}-", line.replace(' ', "-")).starts_with(&format!("{name}-")));
         if !is_listed && !fs::read_to_string(&page).unwrap().contains(".SH SUBCOMMANDS") {
-            lines.push(name.replacen('-', " ", 1));
+            lines.push(name.replacen('-', " ", if name.starts_with("secrets-recipients") { 2 } else { 1 }));
         }
     }
     lines

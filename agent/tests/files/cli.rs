@@ -219,3 +219,62 @@ fn durations_have_units_and_released_numbers_still_work() {
     }
     workstation.expect("upgrade u --drain-timeout 2d", 2, "less than 1day");
 }
+
+#[test]
+fn commands_that_write_local_files_print_json_and_can_be_repeated() {
+    let Some(workstation) = Workstation::empty() else { return };
+    for (line, key) in [
+        ("new --example lecture", "files"),
+        ("render", "version"),
+        ("plan --node master1", "steps"),
+        ("kubeconfig", "kubeconfig"),
+        ("kubeconfig --out own.conf", "expires"),
+        ("secrets renew", "admin_expires"),
+        ("secrets rotate", "kubeconfig"),
+        ("secrets rotate-encryption-key", "key"),
+        ("secrets add-node-api", "changed"),
+        ("secrets recover --offline --secrets recovered.toml", "changed"),
+        ("secrets recipients list", "recipients"),
+    ] {
+        for _ in 0..2 {
+            let output = workstation.command(&format!("{line} --json")).output().unwrap();
+            assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+            let result: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+            assert!(!result[key].is_null(), "{line}");
+            assert!(!line.starts_with("plan") || !result.to_string().contains("PRIVATE KEY"));
+        }
+    }
+}
+
+/// Returns the help of each command that has no subcommands, by its words.
+fn helps(words: &str) -> Vec<(String, String)> {
+    let output =
+        Command::new(env!("CARGO_BIN_EXE_kindling")).args(words.split_whitespace()).arg("-h").output();
+    let help = String::from_utf8(output.unwrap().stdout).unwrap();
+    let sections = help
+        .split("\n\n")
+        .filter(|it| it.starts_with("Commands:") || (words.is_empty() && it.contains(":\n  ")));
+    let lines = sections.take_while(|it| !it.starts_with("Options:")).flat_map(|it| it.lines().skip(1));
+    let names =
+        Vec::from_iter(lines.filter_map(|it| it.split_whitespace().next()).filter(|it| *it != "help"));
+    if names.is_empty() {
+        return vec![(words.trim().to_owned(), help)];
+    }
+    names.iter().flat_map(|name| helps(&format!("{words} {name}"))).collect()
+}
+
+#[test]
+fn every_command_has_json_and_selects_nodes_with_one_flag() {
+    let helps = helps("");
+    let lacking = |test: fn(&str) -> bool| {
+        Vec::from_iter(helps.iter().filter(|(_, it)| !test(it)).map(|(name, _)| name))
+    };
+    assert!(helps.len() > 70);
+    // The schema is JSON, and the other two write for a person's shell.
+    assert_eq!(lacking(|help| help.contains("--json")), ["schema", "man", "completions"]);
+    let has_flag = |help: &str| {
+        help.contains("--node <NAME>")
+            || !["[NODE]", "<NODE>\n", "<NODES>", "--direct"].iter().any(|it| help.contains(it))
+    };
+    assert_eq!(lacking(has_flag), [""; 0]);
+}

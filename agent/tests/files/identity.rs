@@ -265,6 +265,8 @@ fn lost_secrets_lead_to_the_backup_and_not_to_new_secrets() {
 #[test]
 fn secrets_are_recovered_from_every_form_of_a_control_plane_seed() {
     let workstation = Workstation::rendered();
+    assert!(workstation.succeeds(&["secrets", "recover"]).contains("nothing was changed"));
+    workstation.use_secrets(&NEW);
     workstation.refuses(&["secrets", "recover"], "secrets.toml already exists");
     for from in
         ["", "cp1", "cp1/role.toml", "cp1/user-data", "cp1/seed.img", "vsphere/cp1/guestinfo.userdata"]

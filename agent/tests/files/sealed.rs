@@ -246,3 +246,36 @@ fn new_file_must_be_readable_with_the_identity_in_the_environment() {
     assert!(output.status.code() == Some(78) && !scratch.path("c").exists());
     assert!(new.args(["--age-recipient", &own.recipient]).output().unwrap().status.success());
 }
+
+#[test]
+fn recipients_are_added_and_removed_without_a_lock_out() {
+    let scratch = Scratch::new();
+    let (own, other, directory) = (key(&scratch, "own.key"), key(&scratch, "other.key"), scratch.path("c"));
+    assert_eq!(kindling(&scratch.0, &["new", "c"]).0, Some(0));
+    let run = |key: &Key, args: &[&str], code, fragment: &str| {
+        let identity = ["--age-identity", key.file.to_str().unwrap()];
+        let (exit, text) = kindling(&directory, &[&["secrets", "recipients"], args, &identity].concat());
+        assert!(exit == Some(code) && text.contains(fragment), "{args:?}: {text}");
+    };
+    let is_plain = || directory.join("secrets.toml").exists();
+    run(&own, &["add", &other.recipient], 78, "add your own public key");
+    run(&own, &["add", &own.recipient, "--dry-run"], 0, "would replace");
+    assert!(is_plain() && !directory.join("secrets.toml.age").exists());
+    run(&own, &["add", &own.recipient, &other.recipient], 0, "next: commit secrets.toml.age");
+    assert!(!is_plain());
+    run(&own, &["add", &other.recipient], 0, "nothing was changed");
+    run(&other, &["list"], 0, &format!("{}\n{} (yours)", own.recipient, other.recipient));
+    run(&own, &["remove", &own.recipient], 78, "you could not decrypt");
+    run(&own, &["remove", &other.recipient], 0, "kindling secrets rotate-identity");
+    run(&own, &["remove", &other.recipient], 0, "nothing was changed");
+    run(&other, &["list"], 78, "cannot decrypt");
+    let (_, text) = kindling(
+        &directory,
+        &["secrets", "recipients", "add", &fs::read_to_string(&own.file).unwrap()[18..]],
+    );
+    assert!(text.contains("not a valid age recipient") && !text.contains("AGE-SECRET"), "{text}");
+
+    let sealed = fs::read_to_string(directory.join("secrets.toml.age")).unwrap();
+    fs::write(directory.join("secrets.toml.age"), sealed.replacen('\n', "\n<<<<<<< HEAD\n", 1)).unwrap();
+    run(&own, &["list"], 78, "unresolved git conflict");
+}

@@ -1,4 +1,4 @@
-//! Combines the operators in the secrets file with those in the cluster.
+//! Combines the operators in the cluster directory with those in the cluster.
 
 use time::OffsetDateTime;
 
@@ -6,23 +6,21 @@ use crate::client::kubernetes;
 use crate::client::ledger::{self, Owner, adopt};
 use crate::console;
 use crate::project::cluster_file::Cluster;
+use crate::project::directory::ClusterDirectory;
 use crate::project::files;
-use crate::project::secrets::node_api::{Issued, NodeApiSecrets};
+use crate::project::secrets::node_api::{ADMIN, NodeApiSecrets};
 use crate::project::secrets::sealed::SecretsFile;
 use crate::project::secrets::{Secrets, change};
 use host::api::operators as rbac;
 use host::kube::{Kube, KubeError};
 use model::error::CliError;
 use model::ledger::{Grant, Ledger};
-use model::node_api::Id;
-use model::node_api::operator::Access;
 use model::node_api::operator::Operator;
-use model::role::types::DnsName;
 
 pub struct Registry {
     pub cluster: Cluster,
     pub secrets: Secrets,
-    /// The credentials of both sources.
+    /// The credentials that the secrets file, the records or the ledger lists.
     pub api: NodeApiSecrets,
     pub owner: Owner,
     pub file: SecretsFile,
@@ -31,34 +29,40 @@ pub struct Registry {
 }
 
 impl Registry {
-    pub fn load(cluster: Cluster, secrets: Secrets, file: SecretsFile) -> Result<Self, CliError> {
-        let api = secrets.node_api.clone().ok_or_else(|| {
+    pub fn load(
+        cluster: Cluster,
+        secrets: Secrets,
+        file: SecretsFile,
+        directory: &ClusterDirectory,
+    ) -> Result<Self, CliError> {
+        let mut api = secrets.node_api.clone().ok_or_else(|| {
             files::problem(
                 file.path(),
                 "the file has no keys for the node API",
                 "run `kindling secrets add-node-api`",
             )
         })?;
+        directory.issued().read()?.into_iter().for_each(|operator| api.insert(operator));
         let owner = Owner::new(&cluster, &secrets)?;
         let mut registry = Self { cluster, secrets, api, owner, file, ledger: Ledger::default() };
         match registry.owner.read() {
             Ok(ledger) => registry.ledger = ledger,
-            Err(error) => console::warn(format!("only the secrets file's operators are known: {error}")),
+            Err(error) => console::warn(format!("only this directory's operators are known: {error}")),
         }
         adopt::operators(&mut registry.api, &registry.ledger)?;
         Ok(registry)
     }
 
-    pub fn issue(&mut self, name: DnsName, role: Access) -> Result<Operator, CliError> {
-        let operator = Operator { name, role, id: Id::random()? };
-        self.api.credentials.push(Issued { operator: operator.clone(), revoked: false });
-        Ok(operator)
+    /// Returns the colleagues and systems whose credentials are neither revoked nor expired.
+    pub fn colleagues(&self) -> Vec<Operator> {
+        let active = self.api.credentials.iter().filter(|it| !it.revoked).map(|it| it.operator.clone());
+        active.filter(|it| it.name.as_str() != ADMIN && !it.is_expired(OffsetDateTime::now_utc())).collect()
     }
 
-    /// Adds the credentials to the file, which another command may have changed since it was read.
-    pub fn save(&self) -> Result<(), CliError> {
+    /// Adds the revocations to the file, which another command may have changed since it was read.
+    pub fn save_revocations(&self) -> Result<(), CliError> {
         change::change(&self.file, OffsetDateTime::now_utc(), false, |mut secrets| {
-            secrets.node_api.iter_mut().for_each(|api| api.merge(&self.api));
+            secrets.node_api.iter_mut().for_each(|api| api.merge_revocations(&self.api));
             Ok(secrets)
         })
     }

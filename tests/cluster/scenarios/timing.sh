@@ -47,7 +47,7 @@ time_commands() {
         version kubeconfig 'node status' 'node logs --unit kubelet' 'node dmesg' 'node services' 'node containers' 'node certs' 'node slots'
         'node disk' 'node disk --usage' 'node network' 'node metrics' 'node operations' 'node prune node1 --yes' 'etcd members' 'etcd status'
         'etcd defrag' 'snapshot now' 'snapshot list' 'snapshot fetch timed.db' 'snapshot verify timed.db' 'operator add timed --role viewer'
-        'operator list' 'operator revoke timed' 'operator sync' 'secrets fetch' support 'render --node node1' 'apply --dry-run'
+        'node probe localhost' 'operator list' 'operator revoke timed' 'operator sync' 'secrets fetch' support 'render --node node1' 'apply --dry-run'
         'node restart kubelet node1' 'node renew-certs master1' 'reboot node1 --yes' 'rollout status' 'rollout history'
     )
     for command in "${commands[@]}"; do

@@ -11,11 +11,14 @@ use crate::kube::KubeError;
 pub const COREDNS: &str = "coredns";
 pub const KUBE_PROXY: &str = "kube-proxy";
 pub const FLANNEL: &str = "flannel";
+/// The add-on, its namespace and its Deployment have this name.
+pub const TRAEFIK: &str = "traefik";
 pub const DAEMON_SET: &str = "DaemonSet";
 pub const DEPLOYMENT: &str = "Deployment";
 
 /// The namespaces of the control plane and of all add-ons.
-pub const NAMESPACES: [&str; 4] = [KUBE_SYSTEM, "kube-flannel", "local-path-storage", "metallb-system"];
+pub const NAMESPACES: [&str; 5] =
+    [KUBE_SYSTEM, "kube-flannel", "local-path-storage", "metallb-system", TRAEFIK];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Workload<'a> {
@@ -30,7 +33,7 @@ const fn workload<'a>(addon: &'a str, kind: &'a str, namespace: &'a str, name: &
 }
 
 /// The pod network comes first, because the other pods depend on it.
-pub const WORKLOADS: [Workload<'static>; 8] = [
+pub const WORKLOADS: [Workload<'static>; 9] = [
     workload(FLANNEL, DAEMON_SET, "kube-flannel", "kube-flannel-ds"),
     workload(KUBE_PROXY, DAEMON_SET, KUBE_SYSTEM, KUBE_PROXY),
     workload(COREDNS, DEPLOYMENT, KUBE_SYSTEM, COREDNS),
@@ -39,6 +42,7 @@ pub const WORKLOADS: [Workload<'static>; 8] = [
     workload("local-path", DEPLOYMENT, "local-path-storage", "local-path-provisioner"),
     workload("metallb", DEPLOYMENT, "metallb-system", "controller"),
     workload("metallb", DAEMON_SET, "metallb-system", "speaker"),
+    workload(TRAEFIK, DEPLOYMENT, TRAEFIK, TRAEFIK),
 ];
 
 /// Returns `addons`, with CoreDNS and kube-proxy unless they are turned off.

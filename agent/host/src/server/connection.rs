@@ -95,8 +95,9 @@ impl Connection {
         certificate: Option<&[u8]>,
     ) -> Result<Output, StatusCode> {
         // A connection gains priority only now, so that idle connections never have it.
-        let privileged = self.options.privileged.as_ref().filter(|it| certificate.is_some_and(&it.includes));
-        self.is_peer.fetch_or(privileged.is_some(), Ordering::Relaxed);
+        let privileged =
+            self.options.privileged.as_ref().zip(certificate).and_then(|(of, certificate)| of(certificate));
+        self.is_peer.fetch_or(privileged.as_ref().is_some_and(|it| it.is_peer), Ordering::Relaxed);
         let max_body_bytes = privileged.map_or(self.options.max_body_bytes, |it| it.max_body_bytes);
         let (head, body) = request.into_parts();
         let body = match Limited::new(body, max_body_bytes).collect().await {

@@ -24,7 +24,7 @@ use std::net::TcpListener;
 
 pub use handler::{Body, Request, Response, Sink};
 pub use hyper::{Method, StatusCode};
-pub use options::{Options, Privileged};
+pub use options::{Options, Privileges};
 
 /// Serves `listener` from a background thread until the process exits.
 ///

@@ -22,16 +22,16 @@ pub struct Options {
     pub max_connections: usize,
     /// The client addresses whose connections are closed last. This does not authenticate a client.
     pub peers: BTreeSet<IpAddr>,
-    pub privileged: Option<Privileged>,
+    pub privileged: Option<CertificateFilter>,
     /// `None` serves plain HTTP.
     pub tls: Option<ConfigSource>,
 }
 
-/// Decides about a verified client certificate in DER format. The function must not block.
-pub type CertificateFilter = Box<dyn Fn(&[u8]) -> bool + Send + Sync>;
+/// Returns the privileges of a verified client certificate in DER format. The function must not block.
+pub type CertificateFilter = Box<dyn Fn(&[u8]) -> Option<Privileges> + Send + Sync>;
 
-/// The clients that count as peers because of their certificate, and that may send larger requests.
-pub struct Privileged {
-    pub includes: CertificateFilter,
+pub struct Privileges {
+    /// Whether the client counts as a peer.
+    pub is_peer: bool,
     pub max_body_bytes: usize,
 }

@@ -1,7 +1,7 @@
 //! Derives the node API's CA and all of its certificates from one secret.
 //!
 //! Ed25519 signatures are deterministic, so the same secrets file always renders the same seeds. The certificates are
-//! valid at any date, so a wrong clock cannot block access. Credentials are revoked instead of expiring.
+//! valid at any date, so a wrong clock cannot block access. Only an operator's credential can have an expiry.
 
 use std::net::Ipv4Addr;
 
@@ -11,10 +11,9 @@ use rcgen::{
     KeyPair, KeyUsagePurpose, SanType,
 };
 use time::OffsetDateTime;
-use time::macros::datetime;
 
 use super::Id;
-use super::operator::{Access, Operator};
+use super::operator::{Access, NO_EXPIRY, Operator};
 use crate::pki::{Pair, PkiError};
 use crate::role::types::{Certificate, DnsName, PrivateKey, Secret};
 
@@ -80,21 +79,24 @@ impl Authority {
 
     /// Returns an operator's credential file: the client certificate, its key and the CA certificate, in PEM format.
     pub fn credential(&self, operator: &Operator) -> Result<Secret, PkiError> {
-        let Operator { name, role, id } = operator;
+        let Operator { name, role, id, expires } = operator;
         let mut params = params(name.as_str());
+        params.not_after = expires.unwrap_or(NO_EXPIRY);
+        // The key of an expired credential must not match the renewed certificate.
+        let until = expires.map(|end| format!(" until {}", end.unix_timestamp())).unwrap_or_default();
         params.distinguished_name.push(DnType::OrganizationName, role.name());
         params.distinguished_name.push(DnType::OrganizationalUnitName, id.to_string());
         let pair = self.issue(
             params,
             ExtendedKeyUsagePurpose::ClientAuth,
-            &format!("client {name} {} {id}", role.name()),
+            &format!("client {name} {} {id}{until}", role.name()),
         )?;
         Ok(Secret::new(format!("{}{}", pair.in_one().expose(), self.certificate)))
     }
 
     /// Returns a credential with the role `owner`, for the calls of one command.
     pub fn owner_credential(&self, name: DnsName) -> Result<Secret, PkiError> {
-        self.credential(&Operator { name, role: Access::Owner, id: Id::random()? })
+        self.credential(&Operator::new(name, Access::Owner, Id::random()?))
     }
 
     fn issue(
@@ -121,7 +123,6 @@ fn params(common_name: &str) -> CertificateParams {
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);
     params.not_before = OffsetDateTime::UNIX_EPOCH;
-    // This date means "no expiry" (RFC 5280, section 4.1.2.5).
-    params.not_after = datetime!(9999-12-31 23:59:59 UTC);
+    params.not_after = NO_EXPIRY;
     params
 }

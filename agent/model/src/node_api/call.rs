@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::operation::{Operation, OperationRequest, SERVICES};
 use super::operator::Access;
+use super::probe::Target;
 use super::{Id, MAX_REQUEST_BYTES, Refusal};
 use crate::config::{CompareRequest, MAX_CONFIG_BYTES, Staged};
 use crate::ledger::sealed::Sealed;
@@ -57,10 +58,11 @@ pub enum View {
     Update,
     /// The keys that have signed the tokens of the pods.
     PodTokens,
+    Clock,
 }
 
 impl View {
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::Status,
         Self::Record,
         Self::Services,
@@ -80,6 +82,7 @@ impl View {
         Self::PreviousData,
         Self::Update,
         Self::PodTokens,
+        Self::Clock,
     ];
 
     pub fn name(self) -> &'static str {
@@ -103,6 +106,7 @@ impl View {
             Self::PreviousData => "previous-data",
             Self::Update => "update",
             Self::PodTokens => "pod-tokens",
+            Self::Clock => "clock",
         }
     }
 }
@@ -175,6 +179,10 @@ pub enum Call {
         snapshot: String,
         file: &'static str,
     },
+    /// Streams a new snapshot from the node's etcd member, in the format of etcd's JSON gateway. Nothing is stored.
+    FetchSnapshot,
+    /// Tests a name, a TCP port or a URL from the node.
+    Probe(Target),
     Revoke(BTreeSet<Id>),
     /// Compares the node with a configuration, and changes nothing.
     Compare(Box<CompareRequest>),
@@ -224,6 +232,8 @@ impl Call {
             ("POST", ["v1", "downloads", file]) => {
                 Self::Download { snapshot: json(&body)?, file: snapshot_file(file)? }
             }
+            ("POST", ["v1", "etcd", "snapshot"]) => Self::FetchSnapshot,
+            ("POST", ["v1", "probe"]) => Self::Probe(json(&body)?),
             ("POST", ["v1", "revocations"]) => Self::Revoke(json(&body)?),
             ("POST", ["v1", "config", "compare"]) => Self::Compare(json_within(&body, MAX_CONFIG_BYTES)?),
             ("PUT", ["v1", "config", "staged"]) => Self::Stage(json_within(&body, MAX_CONFIG_BYTES)?),
@@ -289,6 +299,8 @@ impl Call {
             Self::DiscardUpdate => ("DELETE", "/v1/update".into(), Vec::new()),
             Self::SelectFiles(offer) => ("POST", "/v1/update/select".into(), body(offer)),
             Self::Download { snapshot, file } => ("POST", format!("/v1/downloads/{file}"), body(snapshot)),
+            Self::FetchSnapshot => ("POST", "/v1/etcd/snapshot".into(), Vec::new()),
+            Self::Probe(target) => ("POST", "/v1/probe".into(), body(target)),
             Self::Revoke(ids) => ("POST", "/v1/revocations".into(), body(ids)),
             Self::Compare(request) => ("POST", "/v1/config/compare".into(), body(request)),
             Self::Stage(staged) => ("PUT", "/v1/config/staged".into(), body(staged)),
@@ -300,8 +312,25 @@ impl Call {
         }
     }
 
+    pub fn is_allowed_for(&self, role: Access) -> bool {
+        role >= self.required_access() || (role == Access::Backup && self.is_part_of_a_backup())
+    }
+
+    /// A snapshot's plain encryption keys would disclose its Secrets. Its sealed keys need the secrets file.
+    fn is_part_of_a_backup(&self) -> bool {
+        match self {
+            Self::Download { file, .. } => *file != SNAPSHOT_KEYS,
+            _ => matches!(self, Self::FetchSnapshot | Self::Get(View::Snapshots)),
+        }
+    }
+
+    /// Returns the lowest role that may make this call, other than [`Access::Backup`].
     pub fn required_access(&self) -> Access {
         match self {
+            // With passwords or keys in the request, the result would show whether they are right.
+            Self::Compare(request) if request.scope.without_secrets && request.config.keys.is_none() => {
+                Access::Viewer
+            }
             Self::Revoke(_) | Self::MergeLedger(_) => Access::Owner,
             Self::Get(View::Config | View::Operations | View::Update)
             | Self::Cancel(_)
@@ -311,6 +340,8 @@ impl Call {
             | Self::Progress(_)
             | Self::Upload { .. }
             | Self::Download { .. }
+            | Self::FetchSnapshot
+            | Self::Probe(_)
             | Self::Compare(_)
             | Self::Stage(_)
             | Self::Confirm(_)
@@ -323,7 +354,7 @@ impl Call {
         }
     }
 
-    /// Describes a change or a download for the audit log. Returns `None` for any other call.
+    /// Describes a change, a download or a probe for the audit log. Returns `None` for any other call.
     pub fn change(&self) -> Option<String> {
         match self {
             Self::Get(_)
@@ -345,6 +376,8 @@ impl Call {
             Self::Download { snapshot, file } => {
                 Some(format!("download of {file} from snapshot {snapshot:?}"))
             }
+            Self::FetchSnapshot => Some("download of a new snapshot".into()),
+            Self::Probe(target) => Some(format!("a probe of {target}")),
             // An update has hundreds of parts.
             Self::UploadUpdate { file, offset, .. } => {
                 (*offset == 0).then(|| format!("upload of the update's file {file}"))

@@ -7,6 +7,7 @@ pub mod call;
 pub mod config;
 pub mod operation;
 pub mod operator;
+pub mod probe;
 pub mod views;
 
 use serde::{Deserialize, Serialize};

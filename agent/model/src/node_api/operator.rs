@@ -2,17 +2,21 @@
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
+use time::OffsetDateTime;
+use time::macros::datetime;
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate};
 
 use super::Id;
-use crate::role::types::DnsName;
+use crate::role::types::{DnsName, Timestamp};
 
-/// What an operator may do. Each role includes the previous ones.
+/// What an operator may do. From `Viewer` on, each role includes the previous one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Access {
-    /// Reads status and metrics.
+    /// Only downloads etcd snapshots.
+    Backup,
+    /// Reads status and metrics, and compares the settings with a cluster file.
     Viewer,
     /// Also reads logs and changes nodes.
     Admin,
@@ -25,10 +29,16 @@ pub enum Access {
 impl Access {
     pub fn name(self) -> &'static str {
         match self {
+            Self::Backup => "backup",
             Self::Viewer => "viewer",
             Self::Admin => "admin",
             Self::Owner => "owner",
         }
+    }
+
+    /// Returns the role under which the secrets file and the ledger list a credential. Their formats have no `backup`.
+    pub fn listed(self) -> Self {
+        self.max(Self::Viewer)
     }
 }
 
@@ -38,9 +48,32 @@ pub struct Operator {
     pub role: Access,
     /// Identifies the credential for revocation. A later credential with the same name has another ID.
     pub id: Id,
+    #[serde(serialize_with = "as_text")]
+    pub expires: Option<OffsetDateTime>,
 }
 
+fn as_text<S: Serializer>(time: &Option<OffsetDateTime>, serializer: S) -> Result<S::Ok, S::Error> {
+    time.map(|it| Timestamp(it).to_string()).serialize(serializer)
+}
+
+/// The end of a certificate that does not expire (RFC 5280, section 4.1.2.5).
+pub const NO_EXPIRY: OffsetDateTime = datetime!(9999-12-31 23:59:59 UTC);
+
 impl Operator {
+    /// Returns an operator whose credential does not expire.
+    pub fn new(name: DnsName, role: Access, id: Id) -> Self {
+        Self { name, role, id, expires: None }
+    }
+
+    pub fn is_expired(&self, now: OffsetDateTime) -> bool {
+        self.expires.is_some_and(|end| end <= now)
+    }
+
+    /// Reads the first certificate of a credential file, without verifying it.
+    pub fn of_credential(pem: &str) -> Option<Self> {
+        Self::of_certificate(&x509_parser::pem::parse_x509_pem(pem.as_bytes()).ok()?.1.contents)
+    }
+
     /// Reads the subject of a DER certificate. The caller must have verified the certificate.
     pub fn of_certificate(der: &[u8]) -> Option<Self> {
         fn first<'a>(mut values: impl Iterator<Item = &'a AttributeTypeAndValue<'a>>) -> Option<&'a str> {
@@ -51,8 +84,11 @@ impl Operator {
         let role = first(subject.iter_organization())?;
         Some(Self {
             name: first(subject.iter_common_name())?.parse().ok()?,
-            role: [Access::Viewer, Access::Admin, Access::Owner].into_iter().find(|it| it.name() == role)?,
+            role: [Access::Backup, Access::Viewer, Access::Admin, Access::Owner]
+                .into_iter()
+                .find(|it| it.name() == role)?,
             id: first(subject.iter_organizational_unit())?.parse().ok()?,
+            expires: Some(certificate.validity().not_after.to_datetime()).filter(|end| *end != NO_EXPIRY),
         })
     }
 }

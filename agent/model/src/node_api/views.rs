@@ -190,3 +190,16 @@ pub struct EtcdStatus {
     /// The cluster's active alarms: `NOSPACE` or `CORRUPT`, with the member that raised each.
     pub alarms: Vec<String>,
 }
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct ClockView {
+    /// The node's time, in seconds since the epoch.
+    pub time: u64,
+    /// A container uses its host's clock, and has no time server.
+    pub in_container: bool,
+    pub synchronized: bool,
+    /// The time server that chrony follows.
+    pub source: Option<String>,
+    /// How far the clock is behind that server.
+    pub offset_secs: Option<f64>,
+}

@@ -39,6 +39,6 @@ pub use nginx::{nginx, nginx_server};
 pub use upgrade::kubeadm_upgrade;
 pub use volumes::VOLUME_PREFIX;
 pub use watched::watched;
-pub use web_proxies::web_proxies;
+pub use web_proxies::{proxy_for, web_proxies};
 pub use written_by::{WRITTEN_BY, WRITTEN_BY_KEY, is_written_by_us};
 pub use yaml::{Map, document_of};

@@ -6,7 +6,9 @@ use serde_json::{Value, json};
 
 use super::gate::{Backend, Reply};
 use super::inspect::usage;
-use super::inspect::{config, containers, etcd, health, ledger, pod_tokens, services, snapshots, system};
+use super::inspect::{
+    config, containers, etcd, health, ledger, network, pod_tokens, services, snapshots, system,
+};
 use super::operations::{cancel, store};
 use super::{comparison, load_spec, logs, mask_of, metrics, settings, uploads};
 use crate::backup::previous_data;
@@ -15,7 +17,7 @@ use crate::system::certificates::list::{Entry, entries};
 use crate::system::config::trial::{self, Verdict};
 use crate::system::ledger::{peers, revoked};
 use crate::system::systemd::{self, Action};
-use crate::system::{files, update_source};
+use crate::system::{clock, files, update_source};
 use crate::system::{status_record, vip_state};
 use host::Host;
 use host::error::StepError;
@@ -64,8 +66,12 @@ impl Backend for ThisNode {
             Call::Download { snapshot, file } => {
                 let path = snapshots::find(host, load_spec(host).ok().as_ref(), &snapshot)?.join(file);
                 std::fs::File::open(&path)
-                    .map(Reply::File)
+                    .map(|file| Reply::File(Box::new(file)))
                     .map_err(|error| StepError::file("read", &path, &error))
+            }
+            Call::FetchSnapshot => etcd::snapshot(host, &load_spec(host)?).map(Reply::File),
+            Call::Probe(target) => {
+                Ok(Reply::Json(json!(network::probe(load_spec(host).ok().as_ref(), &target))))
             }
             Call::Revoke(_) => settings::save(host, config).map(accepted),
             Call::Compare(request) => Ok(Reply::Json(json!(comparison::request(host, &request)?))),
@@ -98,7 +104,8 @@ fn read(host: &dyn Host, view: View, settings: &Config) -> Result<Value, StepErr
         View::Slots => json!(system::slots(host)?),
         View::Disk => json!(system::file_systems(host)?),
         View::Usage => json!(usage::list(host)?),
-        View::Network => system::network(host)?,
+        View::Network => network::settings(host)?,
+        View::Clock => json!(clock::view(host)),
         View::Snapshots => json!(snapshots::list(host, load_spec(host).ok().as_ref())?),
         View::Etcd => json!(etcd::view(host, &load_spec(host)?)?),
         View::Versions => system::versions(host),

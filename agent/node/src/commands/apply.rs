@@ -4,7 +4,7 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::path::Path;
 
-use super::plan::plan_here;
+use super::plan::{self, plan_here};
 use super::support::{RoleFileFlag, lock};
 use crate::boot::{self, Environment, PHASES};
 use crate::bootstrap::peer_server;
@@ -28,7 +28,11 @@ pub struct Options {
 
 impl Options {
     pub fn run(&self) -> CliResult {
-        if self.dry_run { plan_here(self.role_file.path(), true) } else { run(self.role_file.path()) }
+        if self.dry_run {
+            plan_here(self.role_file.path(), &plan::Options::SHORT)
+        } else {
+            run(self.role_file.path())
+        }
     }
 }
 

@@ -4,17 +4,29 @@ use std::time::Duration;
 
 use super::facts::IN_CONTAINER;
 use host::{Command, Host, date, may_exist};
+use model::node_api::views::ClockView;
 use model::paths::CLOCK_CONFIRMED;
 use time::OffsetDateTime;
 
 /// A certificate that becomes valid within this time is left alone. Its issuer's clock may be slightly ahead.
 const MAX_SKEW: time::Duration = time::Duration::minutes(10);
 
+pub fn view(host: &dyn Host) -> ClockView {
+    // The report has the source in its second field, the offset in the fifth, and the leap status in the last (chronyc(1)).
+    let report = host.run(&Command::query("chronyc", ["-c", "tracking"]).timeout(Duration::from_secs(5)));
+    let report = report.ok().map(|it| it.stdout).filter(|it| !it.trim().ends_with("Not synchronised"));
+    let field = |index| report.as_ref()?.split(',').nth(index);
+    ClockView {
+        time: host.wall_clock(),
+        in_container: may_exist(host, IN_CONTAINER),
+        synchronized: report.is_some(),
+        source: field(1).map(str::to_owned),
+        offset_secs: field(4).and_then(|it| it.parse().ok()),
+    }
+}
+
 pub fn is_synchronized(host: &dyn Host) -> bool {
-    // The last field of the report is the leap status (chronyc(1)).
-    host.run(&Command::query("chronyc", ["-c", "tracking"]).timeout(Duration::from_secs(5))).is_ok_and(
-        |output| output.stdout.trim().rsplit(',').next().is_some_and(|leap| leap != "Not synchronised"),
-    )
+    view(host).synchronized
 }
 
 /// Whether a certificate with this start date comes from the future.

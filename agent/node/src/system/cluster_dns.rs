@@ -1,10 +1,11 @@
-//! Keeps the CoreDNS pods on different nodes.
+//! Keeps the pods of CoreDNS, and those of Traefik, on different nodes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::api::api_error;
 use host::Host;
+use host::api::addons::{DEPLOYMENT, TRAEFIK};
 use host::api::admin_client::AdminClient;
 use host::api::dns::{Answers, Spread, spread};
 use host::api::objects::{Pod, Time};
@@ -89,14 +90,24 @@ pub fn rebalance(spec: &NodeSpec, client: &AdminClient<'_>) {
     log::info!("cluster DNS: {outcome}");
 }
 
-/// Evicts one CoreDNS pod if all run on one node, and another node has become Ready since the last one was created. A
+/// Evicts one pod of CoreDNS or Traefik if all run on one node, and another node has become Ready since the last one was created. A
 /// bootstrap cannot always spread them, because it waits neither for workers nor for an operator's own pod network.
 ///
 /// The replacement is newer than that node's readiness, so no further eviction follows if it lands on the same node.
 pub fn spread_to_new_nodes(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepError> {
     let Some(role) = spec.control_plane().filter(|_| !spec.adopted) else { return Ok(()) };
     let client = AdminClient::own_first(host, spec, role)?;
-    let answers = Answers::ask(&client).map_err(api_error)?;
+    evict_for_new_node(&client, KUBE_SYSTEM, &Answers::ask(&client).map_err(api_error)?)?;
+    if !role.kubernetes.images.has_addon(TRAEFIK) {
+        return Ok(());
+    }
+    let deployment = client.find_object(Some(TRAEFIK), TRAEFIK).map_err(api_error)?;
+    let mut pods: Vec<Pod> = client.list(Some(TRAEFIK)).map_err(api_error)?;
+    pods.retain(|pod| pod.workload() == (DEPLOYMENT, TRAEFIK));
+    evict_for_new_node(&client, TRAEFIK, &Answers { deployment, pods, ..Answers::default() })
+}
+
+fn evict_for_new_node(client: &AdminClient<'_>, namespace: &str, answers: &Answers) -> Result<(), StepError> {
     // This runs every minute, and the list of Nodes can be large.
     if BTreeSet::from_iter(answers.pods().filter_map(Pod::node)).len() != 1 {
         return Ok(());
@@ -104,10 +115,10 @@ pub fn spread_to_new_nodes(host: &dyn Host, spec: &NodeSpec) -> Result<(), StepE
     let newest_pod = answers.pods().filter_map(|pod| pod.metadata.creation_timestamp).max();
     let mut nodes = client.nodes().map_err(api_error)?;
     // A kubelet whose clock is ahead must not make its Node look new again and again.
-    let is_new = |since: Time| Some(since) >= newest_pod && since.0 <= host::date(host);
+    let is_new = |since: Time| Some(since) >= newest_pod && since.0 <= host::date(client.host());
     nodes.retain(|node| node.condition("Ready").and_then(|it| it.since).is_some_and(is_new));
-    if let Spread::Together { pod, uid, .. } = spread(&answers, &nodes) {
-        client.evict(KUBE_SYSTEM, &pod, &uid).map_err(api_error)?;
+    if let Spread::Together { pod, uid, .. } = spread(answers, &nodes) {
+        client.evict(namespace, &pod, &uid).map_err(api_error)?;
     }
     Ok(())
 }

@@ -14,9 +14,11 @@ mod formats;
 mod identity;
 mod kubernetes;
 mod ledger;
+mod probe;
 mod removal;
 mod rollouts;
 mod snapshots;
+mod team;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -25,6 +27,8 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use nix::sched::{CloneFlags, unshare};
 use serde_json::json;
 
@@ -76,6 +80,8 @@ struct Script {
     ca_key: Option<PrivateKey>,
     pod_tokens: PodTokens,
     adjust: Option<Adjust>,
+    /// The settings with which the nodes probe.
+    spec: Option<model::role::NodeSpec>,
 }
 
 /// Changes a node's status, given the node's name and [`Script::performed`].
@@ -176,6 +182,20 @@ impl Backend for SimulatedNode {
                 script.performed.push(format!("{} stage", self.0));
                 json!({})
             }
+            Call::FetchSnapshot => {
+                let data = [
+                    &[7; 512][..],
+                    aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &[7; 512]).as_ref(),
+                ]
+                .concat();
+                let line = json!({ "result": { "blob": STANDARD.encode(data) } }).to_string();
+                return Ok(Reply::File(Box::new(std::io::Cursor::new(line))));
+            }
+            Call::Probe(target) => json!(node::api::inspect::network::probe(script.spec.as_ref(), &target)),
+            Call::Get(View::Clock) => {
+                json!({ "time": 0, "in_container": false, "synchronized": true, "source": "10.0.0.123", "offset_secs": 0.25 })
+            }
+            Call::Get(View::Network) => json!({ "resolvers": ["10.0.0.53"] }),
             _ => json!([]),
         }))
     }

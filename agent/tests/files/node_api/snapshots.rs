@@ -29,7 +29,7 @@ impl Backend for Storing {
             Call::Download { file, .. } => {
                 let mut download = tempfile::tempfile().unwrap();
                 download.write_all(&self.files[file]).and_then(|()| download.rewind()).unwrap();
-                return Ok(Reply::File(download));
+                return Ok(Reply::File(Box::new(download)));
             }
             Call::Start(_, request) => self.operations.lock().unwrap().push(json!(request.operation)),
             _ => {}
@@ -122,7 +122,7 @@ fn interrupted_fetch_can_be_repeated_and_overwrites_no_other_snapshot() {
     }
     assert!(fs::read(file("etcd.db")).unwrap() == database(2) && !file("record.json").exists());
     // No etcd member is running, so the refusal precedes the download.
-    site.expect("snapshot fetch d/etcd.db", 1, "d/etcd.db already exists");
+    site.expect("snapshot fetch cluster.toml", 78, "cluster.toml already exists");
 }
 
 #[test]

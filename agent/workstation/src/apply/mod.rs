@@ -4,6 +4,7 @@
 //! that no secret passes through etcd, and the rollout coordinator activates them one node at a time.
 
 pub mod baseline;
+pub mod checks;
 pub mod generation;
 pub mod manifests;
 pub mod plan;

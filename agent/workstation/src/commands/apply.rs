@@ -10,16 +10,15 @@ use super::completion;
 use super::ending::{RolloutEnding, print_verdict};
 use super::flags::rollout::{LaunchFlags, print_checks};
 use super::flags::{Context, SecretsFlags, load_inputs_by};
+use crate::apply::checks::Checks;
 use crate::apply::generation::Generation;
+use crate::apply::manifests;
 use crate::apply::plan::{adds_key, plan_of, refusals};
-use crate::apply::{manifests, pod_security};
 use crate::client::diff::{Comparer, Diff};
-use crate::client::disruption::Forecast;
-use crate::client::kubernetes::refused;
 use crate::client::kubernetes::token::{self, ApiAccess};
 use crate::client::ledger::{self, Owner};
 use crate::client::node_api::{Fleet, NodeError, Runner};
-use crate::client::rollout::refusal::Refusal;
+use crate::client::rollout::launch::Launch;
 use crate::client::rollout::status::Status;
 use crate::client::rollout::store::Base;
 use crate::client::trial::{self, stage};
@@ -38,7 +37,7 @@ use model::error::{CliError, CliResult, Exit};
 use model::ledger::Ledger;
 use model::ledger::history::{Entry, Kind, Outcome};
 use model::node_api::Id;
-use model::role::RoleFile;
+use model::role::types::Certificate;
 use model::text::output::DRY_RUN;
 use model::upgrade::State;
 
@@ -49,10 +48,13 @@ pub struct Flags {
     launch: LaunchFlags,
     #[command(flatten)]
     secrets: SecretsFlags,
-    /// Change only this node, without the Kubernetes API and without a drain
+    /// Change only one node, without the Kubernetes API and without a drain
     #[arg(long, value_name = "NODE", add = ArgValueCompleter::new(completion::nodes),
         conflicts_with_all = ["workers", "windows", "skip", "force_drain", "drain_timeout", "out", "target"])]
-    direct: Option<String>,
+    direct: Option<Option<String>>,
+    /// With --direct: the node
+    #[arg(long, value_name = "NAME", requires = "direct", add = ArgValueCompleter::new(completion::nodes))]
+    node: Option<String>,
     /// With --direct: continue even if that breaks etcd's quorum, or during a rollout
     #[arg(long, requires = "direct")]
     force: bool,
@@ -81,6 +83,7 @@ impl Flags {
             launch,
             secrets,
             direct,
+            node: None,
             force,
             ignore_pod_security,
             replace_generation,
@@ -103,44 +106,32 @@ impl Flags {
     pub fn run(&self, cx: &Context, dry_run: bool) -> CliResult {
         let file = &self.launch.access.file;
         let secrets_file = self.secrets.file_in(cx, &file.directory());
+        if dry_run && self.direct.is_none() && self.launch.credential.replaces(&self.secrets, &secrets_file) {
+            return self.compare_without_secrets();
+        }
         let (_, secrets) = load_inputs_by(cluster_file::load, file.path(), &secrets_file, Expired::All)?;
         let fleet = &self.launch.credential.connect(file)?;
         let role_file = |node: &Node| seeds::role_file(&fleet.cluster, &secrets, node);
-        if let Some(name) = &self.direct {
-            return self.run_direct(
-                fleet,
-                &Comparer::new(fleet, &role_file, &[]),
-                fleet.cluster.named(name)?,
-                &secrets,
-                dry_run,
-            );
+        if let Some(direct) = &self.direct {
+            let name = direct.as_ref().xor(self.node.as_ref()).ok_or_else(|| {
+                CliError::new(
+                    Exit::Usage,
+                    "--direct acts on exactly one node",
+                    "run `kindling apply --direct --node NAME`",
+                )
+            })?;
+            let comparer = Comparer::new(fleet, &role_file, &[]);
+            return self.run_direct(fleet, &comparer, fleet.cluster.named(name)?, &secrets, dry_run);
         }
-        let launch = self.launch.connect(fleet)?;
+        let launch = self.connect(fleet, &secrets)?;
         let (comparer, nodes) = (Comparer::new(fleet, &role_file, &launch.nodes), launch.included());
         eprintln!("comparing {} nodes with {}", nodes.len(), file.path().display());
         let generation = Generation::read(fleet, file.path());
         let diff = comparer.compare(&nodes, false);
-        let plan = plan_of(&launch, &diff, None)?;
-        let has_changes = diff.changes().next().is_some();
-        let mut blockers = if has_changes { launch.refusals(&plan)? } else { Vec::new() };
-        blockers.extend(generation.unreadable().filter(|_| has_changes));
-        blockers.extend(manifests::refusals(&fleet.cluster, &diff));
-        let mut warnings = launch.warnings(&plan);
-        let forecast = Forecast::check(&launch.session.kube, &plan, &mut blockers, &mut warnings);
-        let rejected =
-            pod_security::refusals(&launch.session.kube, &fleet.cluster, &diff).map_err(refused)?;
-        if self.ignore_pod_security {
-            warnings.extend(rejected.into_iter().map(|it| it.cause));
-        } else {
-            blockers.extend(rejected);
-        }
-        warnings.extend(diff.passes.iter().map(|pass| {
-            format!(
-                "an additional rollout will first {}; keep this command running, or repeat it",
-                pass.purpose()
-            )
-        }));
-        let exit = self.review(&diff, &generation, blockers, warnings, &forecast, dry_run);
+        let (plan, has_changes) = (plan_of(&launch, &diff, None)?, diff.changes().next().is_some());
+        let checks =
+            Checks::of(&launch, &fleet.cluster, &plan, &diff, &generation, self.ignore_pod_security)?;
+        let exit = self.review(&diff, &generation, checks, dry_run);
         // A skipped node may have a colleague's change that the files lack.
         if !dry_run && exit.is_none_or(|it| it == Exit::Done) && nodes.len() == fleet.cluster.nodes.len() {
             generation.record_seen();
@@ -162,7 +153,7 @@ impl Flags {
                 let origin = generation.start(&plan.id, &diff);
                 launch.run(plan, origin)?
             } else {
-                self.run_passes(fleet, &role_file, &diff, &generation, &mut base)?
+                self.run_passes(fleet, &secrets, &diff, &generation, &mut base)?
             };
             if let Some(id) = base.id.filter(|_| has_changes && status.state == State::Done) {
                 generation.record_finished(&id);
@@ -183,17 +174,48 @@ impl Flags {
         Ok(Exit::Done)
     }
 
+    fn connect<'f>(&self, fleet: &'f Fleet, secrets: &Secrets) -> Result<Launch<'f>, CliError> {
+        let mut launch = self.launch.connect(fleet)?;
+        launch.session.key.use_secrets_if_needed(|| Some(secrets.clone()));
+        Ok(launch)
+    }
+
+    /// A dry run for a viewer, such as the job of a pull request.
+    fn compare_without_secrets(&self) -> CliResult {
+        let file = &self.launch.access.file;
+        let (_, warnings) = cluster_file::load(file.path())?;
+        if !warnings.problems.is_empty() {
+            eprintln!("{warnings}");
+        }
+        let fleet = &self.launch.credential.connect(file)?;
+        let launch = self.launch.connect(fleet)?;
+        let ca =
+            Certificate::first_in(&launch.session.config.ca).expect("the session has connected with this CA");
+        let role_file = |node: &Node| seeds::role_file_without_secrets(&fleet.cluster, &ca, node);
+        eprintln!("comparing {} nodes with {}", launch.included().len(), file.path().display());
+        let generation = Generation::read(fleet, file.path());
+        let diff = Comparer::new(fleet, &role_file, &launch.nodes).compare(&launch.included(), true);
+        let plan = plan_of(&launch, &diff, None)?;
+        let mut checks =
+            Checks::of(&launch, &fleet.cluster, &plan, &diff, &generation, self.ignore_pod_security)?;
+        checks.warnings.push(
+            "without the secrets file, passwords, secret files and encryption keys are not compared".into(),
+        );
+        Ok(self.review(&diff, &generation, checks, true).unwrap_or(Exit::Differs))
+    }
+
     /// Runs a rollout for each pass of `reviewed`, and a last one. Returns the status of the last rollout that has run.
     ///
     /// Each rollout must directly follow `base`, and becomes the next base.
     fn run_passes(
         &self,
         fleet: &Fleet,
-        role_file: &(dyn Fn(&Node) -> RoleFile + Sync),
+        secrets: &Secrets,
         reviewed: &Diff,
         generation: &Generation<'_>,
         base: &mut Base,
     ) -> Result<Status, CliError> {
+        let role_file = &|node: &Node| seeds::role_file(&fleet.cluster, secrets, node);
         let mut number = 0;
         loop {
             let pass = reviewed.passes.iter().nth(number).copied();
@@ -202,7 +224,7 @@ impl Flags {
             self.launch
                 .console()
                 .print(format!("rollout {number} of {}: {purpose}", reviewed.passes.len() + 1));
-            let mut launch = self.launch.connect(fleet)?;
+            let mut launch = self.connect(fleet, secrets)?;
             launch.base = base.clone();
             let mut comparer = Comparer::new(fleet, role_file, &launch.nodes);
             comparer.pass = pass;
@@ -256,7 +278,8 @@ impl Flags {
         // A direct change must also work while no control plane node responds.
         let warnings = Vec::from_iter(warning.into_iter().chain(generation.unreadable().map(|it| it.cause)));
         let blockers = manifests::refusals(&fleet.cluster, &diff);
-        if let Some(exit) = self.review(&diff, &generation, blockers, warnings, &Forecast::default(), dry_run)
+        if let Some(exit) =
+            self.review(&diff, &generation, Checks { blockers, warnings, ..Checks::default() }, dry_run)
         {
             return Ok(exit);
         }
@@ -306,9 +329,7 @@ impl Flags {
         &self,
         diff: &Diff,
         generation: &Generation<'_>,
-        blockers: Vec<Refusal>,
-        warnings: Vec<String>,
-        forecast: &Forecast,
+        Checks { blockers, warnings, forecast }: Checks,
         dry_run: bool,
     ) -> Option<Exit> {
         let outdated = generation.refusals(diff, self.replace_generation);

@@ -17,6 +17,9 @@ use model::node_api::views::EtcdView;
 use model::text::hidden::shown;
 use model::text::table;
 
+/// A member's ID is a random number of 64 bits, in hexadecimal.
+const MIN_MEMBER_ID_CHARS: usize = 12;
+
 #[derive(clap::Args)]
 #[group(id = "etcd-options")]
 pub struct Options {
@@ -53,7 +56,11 @@ enum Command {
     /// Remove a member that is not running
     RemoveMember {
         /// The member's name or ID, as `kindling etcd members` shows it
-        member: String,
+        #[arg(required_unless_present = "node")]
+        member: Option<String>,
+        /// The same as MEMBER
+        #[arg(long, value_name = "NAME", conflicts_with = "member")]
+        node: Option<String>,
         /// Do not prompt for confirmation
         #[arg(long)]
         yes: bool,
@@ -95,13 +102,25 @@ impl Options {
                 change(best(&views(fleet), None)?.0, Operation::EtcdDisarm, dry_run, true)
             }
             Command::Alarm { disarm: false, .. } => alarms(best(&views(fleet), None)?, json),
-            Command::RemoveMember { member, yes, dry_run } => {
-                let (via, view) = with_quorum(fleet, None)?;
-                let id = view
+            Command::RemoveMember { member, node, yes, dry_run } => {
+                let ((via, view), member) = (with_quorum(fleet, None)?, member.or(node).unwrap_or_default());
+                let found = view
                     .members
                     .into_iter()
-                    .find(|it| !it.name.is_empty() && it.name == member)
-                    .map_or(member, |it| it.id);
+                    .find(|it| it.id == member || (!it.name.is_empty() && it.name == member));
+                // Any other word is a mistake, which the node reports.
+                let was_member = fleet.etcd_nodes().iter().any(|it| it.name.as_str() == member)
+                    || (member.len() >= MIN_MEMBER_ID_CHARS && u64::from_str_radix(&member, 16).is_ok());
+                if found.is_none() && was_member {
+                    return Ok(Rollout { fleet, json, dry_run, yes: true }.run(
+                        &[(via, Ok(()))],
+                        &|runner, _| {
+                            runner.print(&format!("{member} is not an etcd member; nothing was changed"));
+                            Ok(())
+                        },
+                    ));
+                }
+                let id = found.map_or(member, |it| it.id);
                 change(via, Operation::EtcdRemoveMember { id }, dry_run, yes)
             }
         }

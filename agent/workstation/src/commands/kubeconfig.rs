@@ -4,11 +4,12 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use time::OffsetDateTime;
 
 use super::flags::{Context, Inputs};
 use crate::client::connector;
+use crate::console::Console;
 use crate::project::directory::KUBECONFIG;
 use crate::project::files::{self, FileError};
 use crate::project::secrets::Expired;
@@ -21,6 +22,7 @@ use host::input_file;
 use host::route::Target;
 use model::error::{CliError, CliResult, Exit};
 use model::pki;
+use model::role::types::Timestamp;
 use model::text::output::DRY_RUN;
 use model::text::shell;
 use model::text::yaml;
@@ -38,6 +40,9 @@ pub struct Options {
     /// Check the files; print and write no kubeconfig
     #[arg(long)]
     dry_run: bool,
+    /// Print JSON; without --out, it contains the kubeconfig
+    #[arg(long)]
+    json: bool,
 }
 
 impl Options {
@@ -53,21 +58,28 @@ impl Options {
             let remedy = "the file is not a kubeconfig of only this cluster; pass another path, and list both files in $KUBECONFIG";
             return Err(FileError::Exists { path: path.clone(), remedy: remedy.into() }.into());
         }
-        match &self.out {
-            _ if self.dry_run => println!("{DRY_RUN}"),
+        let mut result = json!({
+            "version": 1, "dry_run": self.dry_run, "path": self.out.as_ref().map(|it| it.to_string_lossy()), "kubeconfig": null,
+            "server": Kubeconfig::parse(text.expose()).ok().map(|it| format!("https://{}", it.server())),
+            "expires": pki::end_of(&admin.certificate).map(|it| Timestamp(it).to_string()),
+        });
+        let message = match &self.out {
+            _ if self.dry_run => DRY_RUN.into(),
             Some(path) => {
                 files::write(path, text.expose().as_bytes(), 0o600)?;
-                println!(
+                format!(
                     "wrote {}\nnext: kubectl --kubeconfig {} get nodes",
                     path.display(),
                     shell::argument(path)
-                );
+                )
             }
             None => {
                 restrict_standard_output()?;
-                print!("{}", text.expose());
+                result["kubeconfig"] = text.expose().into();
+                text.expose().trim_end().to_owned()
             }
-        }
+        };
+        Console { json: self.json }.result(&result, message);
         Ok(Exit::Done)
     }
 

@@ -67,9 +67,9 @@ pub enum Command {
         after_help = "Examples:\n  kindling adopt prod --kubeconfig admin.conf --from kubernetes --gateway 10.0.0.2/24 --vip 10.0.0.10\n  kindling adopt --kubeconfig admin.conf --from kubernetes --gateway 10.0.0.2/24 --external-endpoint --dry-run"
     )]
     Adopt(adopt::Options),
-    /// Renew, rotate, fetch or recover a cluster's secrets
+    /// Renew, rotate, share, fetch or recover a cluster's secrets
     #[command(
-        after_help = "Examples:\n  kindling secrets renew\n  kindling secrets fetch\n  kindling secrets recover --from seeds/cp1"
+        after_help = "Examples:\n  kindling secrets renew\n  kindling secrets recipients list\n  kindling secrets fetch\n  kindling secrets recover --from seeds/cp1"
     )]
     Secrets {
         #[command(subcommand)]
@@ -131,15 +131,15 @@ pub enum Command {
     /// Inspect, repair, shut down, replace or remove nodes through the node API
     #[command(
         after_help = "Examples:\n  kindling node status\n  kindling node logs cp1 --container etcd --follow\n  \
-        kindling node restart kubelet w1\n  kindling node remove w3 --gone"
+        kindling node probe https://registry.example.org/v2/ w1\n  kindling node restart kubelet w1\n  kindling node remove w3 --gone"
     )]
     Node(Box<node::Options>),
     /// Inspect and maintain the etcd cluster
     #[command(after_help = "Examples:\n  kindling etcd status\n  kindling etcd remove-member cp3")]
     Etcd(etcd::Options),
-    /// Issue or revoke the credentials of colleagues and monitoring systems
+    /// Issue or revoke the credentials of colleagues, CI jobs and monitoring systems
     #[command(
-        after_help = "Examples:\n  kindling operator add on-call --role admin\n  kindling operator revoke on-call"
+        after_help = "Examples:\n  kindling operator login alice\n  kindling operator add on-call --role admin\n  kindling operator add backup-job --role backup --expires-in 90d\n  kindling operator revoke on-call"
     )]
     Operator {
         #[command(subcommand)]

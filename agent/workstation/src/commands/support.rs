@@ -1,7 +1,7 @@
 //! Implements `kindling support`, which writes one archive for a bug report.
 
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -72,14 +72,18 @@ impl Options {
             Timestamp(now).in_a_name(),
             if is_encrypted { ".age" } else { "" }
         );
-        let out = self.out.clone().unwrap_or(name.into());
-        let remedy = "pass another path with --out";
-        if out.symlink_metadata().is_ok() {
-            return Err(files::FileError::Exists { path: out, remedy: remedy.into() }.into());
-        }
+        let is_archive = |path: &Path| {
+            [".tar.gz", ".tgz", ".tar.gz.age"].iter().any(|it| path.to_string_lossy().ends_with(it))
+        };
+        let output = files::Output::new(
+            self.out.clone().unwrap_or(name.into()),
+            is_archive,
+            "pass another path with --out",
+        )?;
+        let out = &output.path;
         let mut errors = Vec::new();
         if !self.dry_run {
-            files::write_new_by(&out, 0o600, remedy, |file| {
+            output.write(|file| {
                 let mut write = |to: &mut dyn Write| {
                     self.write(to, &fleet, &nodes, &mask).map(|missing| errors = missing)
                 };

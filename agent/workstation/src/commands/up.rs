@@ -3,12 +3,13 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::completion;
-use super::flags::LocalCluster;
+use clap::ValueEnum;
+use serde_json::json;
+
+use super::flags::{LocalCluster, NodeNames};
 use crate::console::Console;
 use crate::local::options::{DEFAULT_CPUS, DEFAULT_DISK_GB};
 use crate::local::{self, DownOptions, DriverChoice, Power, Switch, UpOptions};
-use clap_complete::ArgValueCompleter;
 use model::error::CliError;
 use model::error::{CliResult, Exit};
 use model::text::duration;
@@ -121,19 +122,25 @@ impl UpFlags {
 pub struct PowerOptions {
     #[arg(value_enum, value_name = "ACTION")]
     what: Power,
-    /// The names of the nodes
-    #[arg(required = true, add = ArgValueCompleter::new(completion::nodes))]
-    nodes: Vec<String>,
+    #[command(flatten)]
+    names: NodeNames,
     #[command(flatten)]
     local: LocalCluster,
     /// Check that the nodes exist; change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
 }
 
 impl PowerOptions {
     pub fn run(self) -> CliResult {
-        let Self { what, nodes, local, dry_run } = self;
+        let Self { what, names, local, dry_run, json } = self;
+        let nodes = names.get();
+        if nodes.is_empty() {
+            return Err(CliError::new(Exit::Usage, "no node is selected", "pass node names"));
+        }
         local.warn_if_unused_file_is_missing();
         local::power(
             &local::state_directory(local.state, local.file.path())?,
@@ -143,7 +150,9 @@ impl PowerOptions {
             dry_run,
         )?;
         let prefix = if dry_run { "dry run: would power " } else { "" };
-        println!("{prefix}{what}: {}", nodes.join(", "));
+        let action = what.to_possible_value().map(|it| it.get_name().to_owned());
+        let result = json!({ "version": 1, "dry_run": dry_run, "action": action, "nodes": nodes });
+        Console { json }.result(&result, format!("{prefix}{what}: {}", nodes.join(", ")));
         Ok(Exit::Done)
     }
 }

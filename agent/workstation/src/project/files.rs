@@ -7,6 +7,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use super::gitignore;
+use crate::console;
 use host::{atomic, input_file};
 use model::error::{Diagnostic, Exit};
 use model::text::input::{Findings, Report, Source};
@@ -170,4 +171,42 @@ pub fn write_new_by(
         ErrorKind::AlreadyExists => FileError::Exists { path: path.to_path_buf(), remedy: remedy.to_owned() },
         _ => FileError::Io { path: path.to_path_buf(), source },
     })
+}
+
+/// A private file that a command creates. The result of an earlier run is renamed, so that the command can be repeated.
+pub struct Output {
+    pub path: PathBuf,
+    /// The new name of the earlier result.
+    pub previous: Option<PathBuf>,
+    remedy: &'static str,
+}
+
+impl Output {
+    /// Fails with `remedy` if something other than an earlier result is at `path`.
+    pub fn new(
+        path: PathBuf,
+        is_earlier: impl Fn(&Path) -> bool,
+        remedy: &'static str,
+    ) -> Result<Self, FileError> {
+        let Ok(metadata) = path.symlink_metadata() else { return Ok(Self { path, previous: None, remedy }) };
+        if !metadata.is_file() || !is_earlier(&path) {
+            return Err(FileError::Exists { path, remedy: remedy.into() });
+        }
+        let numbered = (1..).map(|number| PathBuf::from(format!("{}.{number}", path.display())));
+        let previous = numbered.into_iter().find(|it| it.symlink_metadata().is_err());
+        Ok(Self { path, previous, remedy })
+    }
+
+    /// If `fill` fails, the earlier result keeps its name.
+    pub fn write(&self, fill: impl FnOnce(&mut fs::File) -> io::Result<()>) -> Result<(), FileError> {
+        let (path, Some(previous)) = (&self.path, &self.previous) else {
+            return write_new_by(&self.path, 0o600, self.remedy, fill);
+        };
+        check_directory(path)?;
+        gitignore::add(previous);
+        atomic::write_by(path, 0o600, |file| fill(file).and_then(|()| fs::rename(path, previous)))
+            .map_err(failed(path))?;
+        console::note(format!("renamed the earlier {} to {}", path.display(), previous.display()));
+        Ok(())
+    }
 }

@@ -8,7 +8,8 @@ use super::cluster_file::{edit, schema};
 use super::directory::{CLUSTER_FILE, SEALED_SECRETS_FILE, SECRETS_FILE, SEEDS};
 use super::files::{self, FileError};
 use super::gitignore;
-use super::secrets::Secrets;
+use super::secrets::sealed::SecretsFile;
+use super::secrets::{Expired, Secrets};
 use super::seeds::existing;
 use model::error::{Diagnostic, Exit};
 use model::pki::PkiError;
@@ -79,6 +80,8 @@ pub fn create(
 }
 
 /// As [`create`]; for age recipients the secrets become `secrets.toml.age`. A dry run only returns the paths.
+///
+/// Returns no path if an earlier run has written the same files.
 pub fn create_for(
     directory: &Path,
     example: Option<&str>,
@@ -106,8 +109,13 @@ pub fn create_for(
         }
         edit::set_string(&with_addons(&text), "name", &name_of(directory)).expect("every example has a name")
     };
+    let is_unedited = files::holds(&cluster, cluster_text().as_bytes(), 0o644);
+    let existing = || Secrets::load_with(&SecretsFile::new(&plain, None), None, now, Expired::All);
+    if is_unedited && existing().is_ok_and(|(secrets, _)| secrets.recipients == recipients) {
+        return Ok(Vec::new());
+    }
     // An unedited cluster file without secrets is what an interrupted run leaves.
-    let is_resumed = !has_secrets && files::holds(&cluster, cluster_text().as_bytes(), 0o644);
+    let is_resumed = !has_secrets && is_unedited;
     for path in (!is_resumed).then_some(&cluster).into_iter().chain([&plain, &sealed]) {
         if path.symlink_metadata().is_ok() {
             return Err(FileError::Exists { path: path.clone(), remedy: remedy.into() }.into());

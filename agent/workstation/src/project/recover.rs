@@ -11,6 +11,7 @@ use super::files::{self, FileError};
 use super::secrets::Expired;
 use super::secrets::components::ComponentSecrets;
 use super::secrets::node_api::NodeApiSecrets;
+use super::secrets::sealed::SecretsFile;
 use super::secrets::{Secrets, new_token, whole_seconds};
 use super::seeds::existing::{self, ExistingError, Rendered};
 use host::input_file;
@@ -108,6 +109,17 @@ pub fn recover_with(
         files::write_new(&path, &bytes, 0o600, remedy)?;
     }
     Ok(path)
+}
+
+/// Whether `file` is the result of an earlier recovery: it has these recipients, and every key that `from` holds.
+pub fn is_recovered(from: &Path, file: &SecretsFile, recipients: &[String], now: OffsetDateTime) -> bool {
+    let Ok((existing, _)) = Secrets::load_with(file, None, now, Expired::All) else { return false };
+    role_files(from).and_then(|roles| secrets_in(from, &roles, now)).is_ok_and(|found| {
+        let has_key = |key| existing.components.encryption_keys.contains(key);
+        found.identity() == existing.identity()
+            && found.components.encryption_keys.iter().all(has_key)
+            && existing.recipients == recipients
+    })
 }
 
 /// The role files in `from`, all of one cluster.

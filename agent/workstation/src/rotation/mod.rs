@@ -34,6 +34,7 @@ use host::api::write::Writer;
 use model::error::{CliError, Exit};
 use model::identity::{Part, fingerprint};
 use model::node_api::operation::Operation;
+use model::node_api::operator::Operator;
 use model::pki::{self, PkiError};
 use workloads::Stale;
 
@@ -49,6 +50,7 @@ pub struct Rotator<'a> {
     pub force: bool,
     /// Set only for the rollout that replaces the pods' tokens.
     pub token_key: Option<String>,
+    pub colleagues: Vec<Operator>,
 }
 
 pub fn phase(secrets: &Secrets) -> Option<Phase> {

@@ -6,7 +6,7 @@ use super::Rotator;
 use crate::client::connector;
 use crate::project::directory::seen::Seen;
 use crate::project::directory::{KUBECONFIG, Lock};
-use crate::project::secrets::node_api::ADMIN;
+use crate::project::secrets::node_api::NodeApiSecrets;
 use crate::project::secrets::{Secrets, credentials, kubeconfig};
 use crate::project::seeds::{self, existing};
 use model::error::CliError;
@@ -23,9 +23,9 @@ impl Rotator<'_> {
     }
 
     /// Returns the colleagues who need new files.
-    pub fn operators<'s>(&self, secrets: &'s Secrets) -> Vec<&'s Operator> {
-        let active = secrets.node_api.iter().flat_map(|api| &api.credentials).filter(|it| !it.revoked);
-        active.map(|it| &it.operator).filter(|it| it.name.as_str() != ADMIN).collect()
+    pub fn operators(&self, secrets: &Secrets) -> Vec<&Operator> {
+        let revoked = secrets.node_api.as_ref().map(NodeApiSecrets::revoked).unwrap_or_default();
+        self.colleagues.iter().filter(|it| !revoked.contains(&it.id)).collect()
     }
 
     pub fn write_outputs(&self, secrets: &Secrets) -> Result<(), CliError> {

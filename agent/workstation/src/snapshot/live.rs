@@ -1,6 +1,6 @@
-//! Downloads a new snapshot directly from an etcd member.
+//! Downloads a new snapshot from an etcd member: directly, or through the node API.
 //!
-//! This needs only a certificate from etcd's CA, which is in the secrets file: neither the agent nor an API server.
+//! The direct path needs only etcd's CA, which is in the secrets file: neither the agent nor an API server.
 
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Write};
@@ -9,22 +9,20 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
-use serde_json::json;
 
+use crate::client::node_api::Fleet;
 use crate::project::cluster_file::{Cluster, Node};
 use crate::project::secrets::Secrets;
 use host::api::admin_client::client_certificate;
 use host::api::etcd::Etcd;
-use host::kube::{Kube, KubeError, Method, Request, Server};
 use host::linux::Linux;
 use host::retry::Reason;
 use host::snapshot_checksum::Verifier;
 use model::error::{CliError, Diagnostic, Exit};
+use model::node_api::call::Call;
 use model::pki::Pair;
 use model::ports;
 
-/// The time for the whole of it: a database has 8 GiB at most.
-const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Once its input files are loaded, this command exits with 1 after any error.
@@ -32,36 +30,49 @@ pub fn failed(error: impl Diagnostic) -> CliError {
     CliError::new(Exit::Failed, error.to_string(), error.remedy().unwrap_or_default())
 }
 
-/// The nodes that run an etcd member, or only the specified node.
-pub fn members<'c>(cluster: &'c Cluster, only: Option<&str>) -> Result<Vec<&'c Node>, CliError> {
+/// The nodes that run an etcd member, or only the specified nodes.
+pub fn members<'c>(cluster: &'c Cluster, only: &[String]) -> Result<Vec<&'c Node>, CliError> {
     let role = cluster.etcd_role();
-    let Some(name) = only else { return Ok(cluster.with_role(role).collect()) };
-    let node = cluster.named(name).map_err(failed)?;
-    if node.role != role {
-        let remedy = format!("specify a node with the role {role}");
-        return Err(CliError::new(Exit::Failed, format!("{name} does not run an etcd member"), remedy));
+    for name in only {
+        if cluster.named(name).map_err(failed)?.role != role {
+            let remedy = format!("specify a node with the role {role}");
+            return Err(CliError::new(Exit::Failed, format!("{name} does not run an etcd member"), remedy));
+        }
     }
-    Ok(vec![node])
+    Ok(cluster.with_role(role).filter(|it| only.is_empty() || only.contains(&it.name.to_string())).collect())
 }
 
-/// A client of the first etcd member that has quorum: a member without quorum may lack the newest writes.
-pub fn find(cluster: &Cluster, secrets: &Secrets, only: Option<&str>) -> Result<(String, Kube), CliError> {
+/// The name of an etcd member's node, and the snapshot that it is sending.
+pub type Stream = (String, Box<dyn Read>);
+
+/// Starts a download from the first node whose etcd member has quorum.
+pub fn open_by_node_api(fleet: &Fleet, only: &[String]) -> Result<Stream, CliError> {
+    let mut errors = Vec::new();
+    for node in members(&fleet.cluster, only)? {
+        match fleet.send(node, &Call::FetchSnapshot) {
+            Ok(response) => return Ok((node.name.to_string(), Box::new(response))),
+            Err(error) => errors.push(error),
+        }
+    }
+    let cause = Vec::from_iter(errors.iter().map(ToString::to_string)).join("; ");
+    let remedy = errors.iter().min_by_key(|it| it.is_unanswered()).map(|it| it.remedy.clone());
+    Err(CliError::new(
+        Exit::Failed,
+        format!("no etcd member has sent a snapshot: {cause}"),
+        remedy.unwrap_or_default(),
+    ))
+}
+
+/// Starts a download from the first etcd member that has quorum.
+pub fn open(cluster: &Cluster, secrets: &Secrets, only: &[String]) -> Result<Stream, CliError> {
     let certificate = secrets.etcd_ca.certificate.with(secrets.trusted().etcd_ca.as_ref());
     let (host, ca) = (Linux::default(), &Pair { certificate, key: secrets.etcd_ca.key.clone() });
     let identity = client_certificate(&host, ca, "kindling", None).map_err(failed)?;
-    let etcd = Etcd::with(&host, &ca.certificate, identity.clone(), REQUEST_TIMEOUT);
+    let etcd = Etcd::with(&host, &ca.certificate, identity, REQUEST_TIMEOUT);
     let mut silent: Vec<Reason> = Vec::new();
     for node in members(cluster, only)? {
-        let address = node.address.ip();
-        let member = etcd.answers(address).and_then(|()| {
-            Kube::new(
-                Server::at(&ca.certificate, address, ports::ETCD_CLIENT),
-                identity.clone(),
-                REQUEST_TIMEOUT,
-            )
-        });
-        match member {
-            Ok(member) => return Ok((node.name.to_string(), member)),
+        match etcd.snapshot(node.address.ip()) {
+            Ok(stream) => return Ok((node.name.to_string(), Box::new(stream))),
             Err(error) => {
                 silent.push(Reason::from(error).reworded(|error| format!("{}: {error}", node.name)));
             }
@@ -77,11 +88,7 @@ pub fn find(cluster: &Cluster, secrets: &Secrets, only: Option<&str>) -> Result<
 }
 
 /// Writes what a member sends. Returns the size.
-pub fn save(member: &Kube, to: &mut File) -> io::Result<u64> {
-    let request = Request { method: Method::Post, path: "/v3/maintenance/snapshot", body: Some(&json!({})) };
-    let answer = member
-        .stream(&request, DOWNLOAD_TIMEOUT)
-        .map_err(|error: KubeError| io::Error::other(error.to_string()))?;
+pub fn save(answer: impl Read, to: &mut File) -> io::Result<u64> {
     let mut to = BufWriter::new(to);
     let bytes = copy(answer, &mut to)?;
     to.flush()?;
@@ -123,6 +130,7 @@ fn copy(answer: impl Read, to: &mut impl Write) -> io::Result<u64> {
 mod tests {
     use super::*;
     use aws_lc_rs::digest::{SHA256, digest};
+    use serde_json::json;
 
     /// What a member sends of these data, in parts of so many bytes.
     fn sent(data: &[u8], part: usize) -> String {

@@ -14,6 +14,7 @@ use host::Host;
 use host::linux::Linux;
 use model::error::CliError;
 use model::node_api::call::{Call, SNAPSHOT_DATA, SNAPSHOT_FILES, SNAPSHOT_KEYS, SNAPSHOT_SEALED_KEYS};
+use model::node_api::operator::Access;
 use model::node_api::views::StoredSnapshot;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
@@ -32,9 +33,10 @@ pub struct Download<'a> {
 impl Download<'_> {
     /// Returns the files that an interrupted download has not written yet. Fails if `out` has a file of another snapshot.
     pub fn missing_files(&self) -> Result<Vec<&'static str>, CliError> {
+        let has_keys = self.snapshot.has_keys && self.fleet.operator.role != Access::Backup;
         let is_stored = |file: &&str| match *file {
-            SNAPSHOT_KEYS => self.snapshot.has_keys,
-            SNAPSHOT_SEALED_KEYS => self.snapshot.has_sealed_keys && !self.snapshot.has_keys,
+            SNAPSHOT_KEYS => has_keys,
+            SNAPSHOT_SEALED_KEYS => self.snapshot.has_sealed_keys && !has_keys,
             _ => true,
         };
         let mut missing = Vec::new();

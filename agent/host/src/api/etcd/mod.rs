@@ -5,6 +5,7 @@ mod maintenance;
 pub mod space;
 
 use std::collections::BTreeSet;
+use std::io::Read;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use crate::Host;
 use crate::api::admin_client::client_certificate;
 use crate::api::read::parse;
 use crate::error::StepError;
-use crate::kube::{Credentials, KubeError, Method, Request, Server};
+use crate::kube::{Credentials, Kube, KubeError, Method, Request, Server};
 use crate::retry::{Attempt, RetryPolicy, wait};
 use model::pki::Pair;
 use model::ports;
@@ -29,6 +30,8 @@ pub use maintenance::{Storage, effective_quota};
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The time for a change of the members, to which a majority must agree; etcd itself waits some seconds for that.
 const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The limit for a whole snapshot. A database has at most 8 GiB.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// A member in the list that another one keeps.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -173,6 +176,17 @@ impl<'a> Etcd<'a> {
         let server = Server::at(&self.ca, at, ports::ETCD_CLIENT);
         let request = Request { method: Method::Post, path, body: Some(body) };
         self.host.request(&server, &self.credentials, &request, timeout)
+    }
+
+    /// Streams a snapshot from the member at `at`, as one JSON object for each part.
+    ///
+    /// Fails if the member has no quorum, because it may then lack the newest writes.
+    pub fn snapshot(&self, at: Ipv4Addr) -> Result<impl Read + Send + use<>, KubeError> {
+        self.answers(at)?;
+        let server = Server::at(&self.ca, at, ports::ETCD_CLIENT);
+        let request =
+            Request { method: Method::Post, path: "/v3/maintenance/snapshot", body: Some(&json!({})) };
+        Kube::new(server, self.credentials.clone(), self.timeout)?.stream(&request, SNAPSHOT_TIMEOUT)
     }
 
     /// The members as the one at this address lists them, asked at its port for peers. A member that was started

@@ -26,7 +26,7 @@ pub struct Images {
     pub image_repository: Option<String>,
 
     /// The add-ons to install, in order. The image has "flannel", "metrics-server", "local-path", "metallb" and
-    /// "network-policies". Each NAME refers to /usr/share/kindling/addons/NAME.yaml. Without "flannel", nodes become
+    /// "network-policies", and "traefik" if it was baked with that add-on. Each NAME refers to /usr/share/kindling/addons/NAME.yaml. Without "flannel", nodes become
     /// Ready only after you install another pod network (CNI), for example with `[[manifests]]`.
     #[cfg_attr(feature = "schema", schemars(inner(regex(pattern = r"^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$")), example = ["flannel", "metallb"], extend(
         "x-source" = "https://kubernetes.io/docs/concepts/cluster-administration/addons/"
@@ -42,7 +42,8 @@ impl Default for Images {
 
 impl Images {
     /// The built-in add-ons other than flannel.
-    pub const OPTIONAL_ADDONS: [&str; 4] = ["metrics-server", "local-path", "metallb", "network-policies"];
+    pub const OPTIONAL_ADDONS: [&str; 5] =
+        ["metrics-server", "local-path", "metallb", "network-policies", "traefik"];
 
     pub fn has_addon(&self, name: &str) -> bool {
         self.addons.iter().any(|addon| addon == name)

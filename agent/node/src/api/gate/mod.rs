@@ -3,7 +3,6 @@
 mod pools;
 
 use std::collections::BTreeSet;
-use std::fs::File;
 use std::io::{self, Read};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,7 +11,7 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 
 use host::error::StepError;
-use host::server::{self, Body, Options, Privileged, Request, Response, Sink, StatusCode, tls};
+use host::server::{self, Body, Options, Privileges, Request, Response, Sink, StatusCode, tls};
 use model::node_api::call::{Call, LogEvent};
 use model::node_api::config::Config;
 use model::node_api::operator::{Access, Operator};
@@ -37,7 +36,7 @@ pub type LogProducer = Box<dyn FnOnce(EventSink<'_>) -> io::Result<()>>;
 pub enum Reply {
     Json(serde_json::Value),
     Metrics(String),
-    File(File),
+    File(Box<dyn Read + Send>),
     Logs(LogProducer),
 }
 
@@ -71,15 +70,18 @@ pub fn start(listener: TcpListener, config: Config, backend: impl Backend) -> io
         backend: Box::new(backend),
     });
     let filter = Arc::clone(&gate);
-    let is_admin = move |certificate: &[u8]| {
-        Operator::of_certificate(certificate)
-            .is_some_and(|it| it.role >= Access::Admin && filter.check_not_revoked(&it).is_ok())
+    // A viewer's comparison contains the cluster's files and manifests.
+    let privileges = move |certificate: &[u8]| {
+        let operator = Operator::of_certificate(certificate)?;
+        (operator.role >= Access::Viewer && filter.check_not_revoked(&operator).is_ok()).then_some(
+            Privileges { is_peer: operator.role >= Access::Admin, max_body_bytes: MAX_UPLOAD_PART_BYTES },
+        )
     };
     let options = Options {
         name: "node-api",
         timeout: TIMEOUT,
         max_body_bytes: MAX_REQUEST_BYTES,
-        privileged: Some(Privileged { includes: Box::new(is_admin), max_body_bytes: MAX_UPLOAD_PART_BYTES }),
+        privileged: Some(Box::new(privileges)),
         max_connections: MAX_CONNECTIONS,
         peers: BTreeSet::new(),
         tls: Some(Box::new(move || Ok(Arc::clone(&tls)))),
@@ -138,7 +140,7 @@ impl Gate {
             }
             Reply::File(file) => stream(
                 "application/octet-stream",
-                Box::new(move |send| permit.send_file(&operator, &file, send)),
+                Box::new(move |send| permit.send_file(&operator, file, send)),
             ),
             Reply::Logs(produce) => stream(
                 "application/x-ndjson",
@@ -165,15 +167,14 @@ impl Gate {
 
     fn admit(self: &Arc<Self>, operator: &Operator, call: &Call) -> Result<Permit, Refusal> {
         self.check_not_revoked(operator)?;
-        let required = call.required_access();
-        if operator.role < required {
+        if !call.is_allowed_for(operator.role) {
             return Err(Refusal::new(
                 403,
                 format!(
                     "{} has the role {}, but this call needs the role {}",
                     operator.name,
                     operator.role.name(),
-                    required.name()
+                    call.required_access().name()
                 ),
                 "pass a credential with that role to --credential",
             ));
@@ -181,7 +182,7 @@ impl Gate {
         let pool = match call {
             Call::Logs(request) if request.follow => Pool::Followers,
             Call::Logs(_) => Pool::Logs,
-            _ => Pool::Role(operator.role),
+            _ => Pool::Role(operator.role.max(Access::Viewer)),
         };
         let id = lock(&self.running).add(pool, Instant::now())?;
         Ok(Permit { gate: Arc::clone(self), id })
@@ -196,10 +197,10 @@ struct Permit {
 
 /// A revocation ends both kinds of stream.
 impl Permit {
-    fn send_file(self, operator: &Operator, file: &File, send: Sink<'_>) -> io::Result<()> {
+    fn send_file(self, operator: &Operator, mut file: impl Read, send: Sink<'_>) -> io::Result<()> {
         while self.gate.check_not_revoked(operator).is_ok() {
             let mut part = Vec::new();
-            if file.take(FILE_PART_BYTES).read_to_end(&mut part)? == 0 {
+            if file.by_ref().take(FILE_PART_BYTES).read_to_end(&mut part)? == 0 {
                 return Ok(());
             }
             send(part)?;

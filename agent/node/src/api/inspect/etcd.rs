@@ -1,5 +1,7 @@
 //! Queries this node's own etcd member.
 
+use std::io::Read;
+
 use host::Host;
 use host::api::etcd::{Etcd, Member};
 use host::error::StepError;
@@ -27,4 +29,14 @@ pub fn view(host: &dyn Host, spec: &NodeSpec) -> Result<EtcdView, StepError> {
         has_quorum: status.is_some() && etcd.answers(own).is_ok(),
         status,
     })
+}
+
+pub fn snapshot(host: &dyn Host, spec: &NodeSpec) -> Result<Box<dyn Read + Send>, StepError> {
+    let stream = Etcd::of_member(host, spec)?.snapshot(spec.address()).map_err(|error| {
+        StepError::transient(
+            format!("etcd is not running, or has no quorum: {error}"),
+            "fetch a stored snapshot with --from NODE:latest",
+        )
+    })?;
+    Ok(Box::new(stream))
 }

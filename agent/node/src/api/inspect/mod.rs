@@ -5,6 +5,7 @@ pub mod containers;
 pub mod etcd;
 pub mod health;
 pub mod ledger;
+pub mod network;
 pub mod pod_tokens;
 pub mod services;
 pub mod snapshots;

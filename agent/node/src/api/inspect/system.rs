@@ -1,4 +1,4 @@
-//! Reads this node's slots, file systems, network settings and software versions.
+//! Reads this node's slots, file systems and software versions.
 
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -7,7 +7,6 @@ use super::{query, unparsable};
 use crate::system::slots::{BootState, Platform};
 use host::error::StepError;
 use host::{Host, readable_text};
-use model::paths::ISCSI_INITIATOR;
 
 #[derive(Serialize)]
 pub struct Slot {
@@ -83,21 +82,6 @@ pub fn file_systems(host: &dyn Host) -> Result<Vec<FileSystem>, StepError> {
         .collect();
     list.insert(0, var);
     Ok(list)
-}
-
-pub fn network(host: &dyn Host) -> Result<Value, StepError> {
-    let lines = |program, args: &[&str]| {
-        query(host, program, args).map(|text| json!(Vec::from_iter(text.lines().map(str::trim_end))))
-    };
-    let iscsi = host::read_text(host, ISCSI_INITIATOR)?.unwrap_or_default();
-    Ok(json!({
-        "links": lines("ip", &["-brief", "link"])?,
-        "addresses": lines("ip", &["-brief", "address"])?,
-        "routes": lines("ip", &["route"])?,
-        "routes6": lines("ip", &["-6", "route"])?,
-        "iscsi_initiator": Vec::from_iter(iscsi.lines().filter_map(|line| line.strip_prefix("InitiatorName="))),
-        "listeners": lines("ss", &["--listening", "--tcp", "--udp", "--numeric", "--cgroup", "--no-header"])?,
-    }))
 }
 
 pub fn image_version(host: &dyn Host) -> Option<String> {

@@ -2,10 +2,12 @@
 
 use time::OffsetDateTime;
 
+use crate::project::secrets::Secrets;
 use host::api::kubeconfig::Kubeconfig;
 use host::api::upgrade::StoredPlan;
 use host::error::StepError;
 use model::order::{Kind, Signer, SnapshotRequest, Verifier};
+use model::pki;
 use model::upgrade::Plan;
 
 pub struct AdminKey {
@@ -17,6 +19,15 @@ pub struct AdminKey {
 impl AdminKey {
     pub fn of(config: Kubeconfig) -> Self {
         Self { signer: Signer { certificate: config.certificate, key: config.key }, ca: config.ca }
+    }
+
+    /// A named operator's certificate cannot sign orders. If the operator has the secrets, a new admin certificate does.
+    pub fn use_secrets_if_needed(&mut self, secrets: impl FnOnce() -> Option<Secrets>) {
+        let secrets = self.check().is_err().then(secrets).flatten();
+        if let Some(admin) = secrets.and_then(|it| pki::admin(it.client_ca(), OffsetDateTime::now_utc()).ok())
+        {
+            self.signer = admin.into();
+        }
     }
 
     /// Returns a verifier that also accepts expired certificates.
@@ -47,6 +58,6 @@ impl AdminKey {
 fn unusable(cause: impl std::fmt::Display) -> StepError {
     StepError::permanent(
         format!("cannot use the kubeconfig's client certificate: {cause}"),
-        "pass this cluster's admin kubeconfig with --kubeconfig; `kindling render` writes it to seeds/admin.conf",
+        "run the command in a directory with this cluster's secrets file, and set KINDLING_AGE_IDENTITY if that file is encrypted. Otherwise, pass the admin kubeconfig with --kubeconfig; `kindling render` writes it to seeds/admin.conf",
     )
 }

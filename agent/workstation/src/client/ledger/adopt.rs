@@ -55,8 +55,7 @@ pub fn operators(api: &mut NodeApiSecrets, ledger: &Ledger) -> Result<Vec<String
         // An operator from before the ledger is known only from the ClusterRoleBinding.
         let is_admin = grant.as_ref().is_some_and(|it| it.cluster_role.as_deref() == Some("cluster-admin"));
         let role = role.unwrap_or(if is_admin { Access::Admin } else { Access::Viewer });
-        api.credentials
-            .push(Issued { operator: Operator { name: name.clone(), role, id: id.clone() }, revoked: false });
+        api.insert(Operator::new(name.clone(), role, id.clone()));
         changes.push(format!("add the operator {name} ({id})"));
     }
     for id in ledger.revoked.difference(&before) {
@@ -71,7 +70,11 @@ pub fn ledger_of(api: &NodeApiSecrets) -> Ledger {
     let record = |it: &Issued| {
         (
             it.operator.id.clone(),
-            OperatorRecord { name: it.operator.name.clone(), role: Some(it.operator.role), grant: None },
+            OperatorRecord {
+                name: it.operator.name.clone(),
+                role: Some(it.operator.role.listed()),
+                grant: None,
+            },
         )
     };
     Ledger {

@@ -45,7 +45,7 @@ impl Diagnostic for NoLedger {
 impl Owner {
     pub fn new(cluster: &Cluster, secrets: &Secrets) -> Result<Self, CliError> {
         let name = Access::Owner.name().parse().expect("the name is valid");
-        let credential = secrets.credential(&Operator { name, role: Access::Owner, id: Id::random()? })?;
+        let credential = secrets.credential(&Operator::new(name, Access::Owner, Id::random()?))?;
         let credential = credential.ok_or_else(|| {
             CliError::new(
                 Exit::Config,

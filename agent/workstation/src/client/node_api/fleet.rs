@@ -21,6 +21,7 @@ use host::route;
 use model::node_api::Problem;
 use model::node_api::authority::server_name;
 use model::node_api::call::{Call, LogEvent, LogRequest, REPLACED_SUFFIX, View};
+use model::node_api::operator::Operator;
 use model::node_api::views::StoredSnapshot;
 use model::role::types::Secret;
 
@@ -38,6 +39,8 @@ const UNREACHABLE_REMEDY: &str = "check that the node is powered on and reachabl
 /// A client of the node API of all nodes in a cluster file.
 pub struct Fleet {
     pub cluster: Cluster,
+    /// The owner of the credential.
+    pub operator: Operator,
     client: Client,
     locator: Arc<Locator>,
 }
@@ -64,7 +67,12 @@ impl Fleet {
         let builder = route::to_cluster(builder.dns_resolver(addresses.clone()), move |url| {
             Some(SocketAddr::from((addresses.get(url.host_str()?)?, url.port_or_known_default()?)).into())
         });
-        Some(Self { client: builder.build().ok()?, cluster, locator })
+        Some(Self {
+            client: builder.build().ok()?,
+            operator: Operator::of_credential(credential.expose())?,
+            cluster,
+            locator,
+        })
     }
 
     pub fn all(&self) -> Vec<&Node> {
@@ -200,7 +208,7 @@ impl Fleet {
         let url = format!("https://{}:{port}{path}", server_name(&node.name));
         let request = self.client.request(method.parse().expect("the method is valid"), url).body(body);
         let request = match call {
-            Call::Logs(_) | Call::Download { .. } => request,
+            Call::Logs(_) | Call::Download { .. } | Call::FetchSnapshot => request,
             Call::Upload { .. } => request.timeout(UPLOAD_TIMEOUT),
             _ => request.timeout(READ_TIMEOUT),
         };

@@ -6,15 +6,14 @@ pub(super) mod seeds;
 
 use std::time::Duration;
 
-use clap_complete::ArgValueCompleter;
 use serde_json::json;
 
+use super::apply;
 use super::flags::hypervisor::{ImageFlag, TargetFlag, check_image, print_event};
 use super::flags::rollout::LaunchFlags;
-use super::flags::{ClusterAccess, Context, SecretsFlags, load_inputs_by};
+use super::flags::{ClusterAccess, Context, NodeNames, SecretsFlags, load_inputs_by};
 use super::prompt::confirm_rollout;
 use super::render::skips_endpoint_check;
-use super::{apply, completion};
 use crate::console::{self, Console};
 use crate::hypervisor::{self, Action, Event, Found, HypervisorError, Image, Plan, PlanOptions, Site};
 use crate::project::cluster_file::{self, Cluster, Node};
@@ -28,9 +27,8 @@ use seeds::{Life, SeedSource};
 #[derive(clap::Args)]
 #[group(id = "deploy-options")]
 pub struct Options {
-    /// Deploy only these nodes [default: all]
-    #[arg(value_name = "NODE", value_delimiter = ',', add = ArgValueCompleter::new(completion::nodes))]
-    nodes: Vec<String>,
+    #[command(flatten)]
+    names: NodeNames,
     #[command(flatten)]
     access: ClusterAccess,
     #[command(flatten)]
@@ -106,7 +104,7 @@ impl Options {
         let seeded = Vec::from_iter(plan.vms.iter().filter(|it| it.needs_seed()).map(|it| it.node));
         let created = plan.vms.iter().filter(|it| matches!(it.action, Action::Create | Action::Finish));
         let created = Vec::from_iter(created.map(|it| it.node));
-        if cluster.adopted && !created.is_empty() && self.nodes.len() != 1 {
+        if cluster.adopted && !created.is_empty() && self.names.get().len() != 1 {
             return Err(CliError::new(
                 Exit::Usage,
                 "an adopted cluster gets one VM at a time, because its old machines still have the nodes' addresses",
@@ -197,8 +195,9 @@ impl Options {
     }
 
     fn select<'c>(&self, cluster: &'c Cluster) -> Result<Vec<&'c Node>, CliError> {
-        self.nodes.iter().try_for_each(|name| cluster.named(name).map(drop))?;
-        let is_selected = |node: &&Node| self.nodes.is_empty() || self.nodes.contains(&node.name.to_string());
+        let names = self.names.get();
+        names.iter().try_for_each(|name| cluster.named(name).map(drop))?;
+        let is_selected = |node: &&Node| names.is_empty() || names.contains(&node.name.to_string());
         Ok(cluster.nodes.iter().filter(is_selected).collect())
     }
 

@@ -3,6 +3,8 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use time::OffsetDateTime;
+
 use super::ClusterFile;
 use crate::client::connector;
 use crate::client::kubernetes::{self, AdminKey};
@@ -12,6 +14,8 @@ use crate::console::{self, Console};
 use crate::health::Observer;
 use crate::project::cluster_file::Cluster;
 use crate::project::directory::CLUSTER_FILE;
+use crate::project::secrets::sealed::SecretsFile;
+use crate::project::secrets::{Expired, Secrets};
 use host::api::kubeconfig::Kubeconfig;
 use host::error::StepError;
 use host::kube::Kube;
@@ -23,7 +27,7 @@ use model::role::RoleFile;
 pub struct ClusterAccess {
     #[command(flatten)]
     pub file: ClusterFile,
-    /// The admin kubeconfig [default: seeds/admin.conf; if that does not exist, $KUBECONFIG]
+    /// The admin kubeconfig [default: that of `kindling operator login`, seeds/admin.conf or $KUBECONFIG]
     #[arg(long, value_name = "FILE", global = true)]
     pub kubeconfig: Option<PathBuf>,
 }
@@ -81,10 +85,12 @@ impl ClusterAccess {
         let (config, cluster) = self.load()?;
         let kube = kubernetes::connect(&config, cluster.as_ref())?;
         let durations = cluster.as_ref().map(|it| self.file.directory().durations(&it.name));
-        Ok((
-            Session { kube, key: AdminKey::of(config.clone()), config, console: Console { json }, durations },
-            cluster,
-        ))
+        let mut key = AdminKey::of(config.clone());
+        key.use_secrets_if_needed(|| {
+            let file = SecretsFile::new(&self.file.directory().secrets(), None);
+            Some(Secrets::load_with(&file, None, OffsetDateTime::now_utc(), Expired::All).ok()?.0)
+        });
+        Ok((Session { kube, key, config, console: Console { json }, durations }, cluster))
     }
 
     /// The rendered kubeconfig takes precedence over `$KUBECONFIG`: that variable often selects another cluster, and the

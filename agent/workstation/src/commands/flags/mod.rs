@@ -10,4 +10,4 @@ pub use files::{
     AgeIdentity, ClusterFile, Context, Inputs, LocalCluster, SecretsFlags, load_inputs, load_inputs_by,
 };
 pub use kubernetes::{ClusterAccess, in_cluster_directory, is_cluster_file};
-pub use node_api::{CredentialFlag, FleetAccess, Selector};
+pub use node_api::{CredentialFlag, FleetAccess, NodeNames, Selector};

@@ -6,8 +6,8 @@ use serde_json::json;
 
 use crate::client::node_api::{Fleet, NodeError};
 use crate::commands::completion;
+use crate::console::Console;
 use model::error::{CliResult, Exit};
-use model::node_api::Id;
 use model::node_api::call::{Call, View};
 use model::node_api::views::{NodeStatus, RunningOperation};
 use model::text::hidden::shown;
@@ -16,10 +16,14 @@ use model::text::output::DRY_RUN;
 #[derive(clap::Args)]
 pub struct Cancel {
     /// The node that runs the operation
-    #[arg(add = ArgValueCompleter::new(completion::nodes))]
-    node: String,
+    #[arg(value_name = "NODE", required_unless_present = "node", add = ArgValueCompleter::new(completion::nodes))]
+    first: Option<String>,
     /// The operation's ID from `kindling node operations` [default: the node's only running operation]
-    id: Option<Id>,
+    #[arg(conflicts_with = "node")]
+    id: Option<String>,
+    /// The same as NODE
+    #[arg(long, value_name = "NAME", add = ArgValueCompleter::new(completion::nodes))]
+    node: Option<String>,
     /// Find the operation, but do not cancel it
     #[arg(long)]
     dry_run: bool,
@@ -27,9 +31,15 @@ pub struct Cancel {
 
 impl Cancel {
     pub fn run(&self, fleet: &Fleet, json: bool) -> CliResult {
-        let node = fleet.cluster.named(&self.node)?;
+        let mut words = [&self.node, &self.first, &self.id].into_iter().flatten();
+        let (node, id) = (fleet.cluster.named(words.next().expect("clap requires a node"))?, words.next());
         let mut running: Vec<RunningOperation> = fleet.get(node, View::Operations)?;
-        running.retain(|it| self.id.as_ref().is_none_or(|id| *id == it.id));
+        if running.is_empty() {
+            let result = json!({ "version": 1, "dry_run": self.dry_run, "operation": null });
+            Console { json }.result(&result, format!("{}: no operation is running", node.name));
+            return Ok(Exit::Done);
+        }
+        running.retain(|it| id.is_none_or(|id| *id == it.id.to_string()));
         let [operation] = &running[..] else {
             let cause = if running.is_empty() {
                 "no such operation is running"

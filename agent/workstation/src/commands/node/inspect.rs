@@ -3,19 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use crate::client::node_api::results::{PerNode, size, successes};
-use crate::client::node_api::{Fleet, reports};
+use crate::client::node_api::{Cause, Fleet, reports};
 use crate::commands::flags::Selector;
 use crate::commands::output::print_results;
 use crate::health::{self, Finding, Observation, Observer, Reason};
 use crate::project::cluster_file::Node;
 use model::error::{CliError, CliResult, Exit};
 use model::node_api::call::{Call, View};
+use model::node_api::views::ClockView;
+use model::role::types::Timestamp;
 use model::status::{State, Status};
 use model::text::hidden::shown;
 use model::text::output::short_list;
@@ -106,6 +109,36 @@ impl Table {
     }
 }
 
+#[derive(Serialize)]
+struct Network {
+    #[serde(flatten)]
+    sections: BTreeMap<String, Vec<String>>,
+    /// `None` if the node's agent is too old.
+    clock: Option<ClockView>,
+}
+
+impl Network {
+    fn describe(&self) -> String {
+        let clock = self.clock.iter().map(|it| {
+            let state = match it.source.as_ref().zip(it.offset_secs) {
+                Some((source, offset)) => {
+                    format!("synchronized with {}, offset {offset:.3} s", shown(source))
+                }
+                None if it.in_container => "the clock of the container's host".into(),
+                None => "not synchronized".into(),
+            };
+            let time = OffsetDateTime::from_unix_timestamp(it.time.cast_signed())
+                .unwrap_or(OffsetDateTime::UNIX_EPOCH);
+            format!("clock:\n  {}, {state}\n", Timestamp(time))
+        });
+        self.sections
+            .iter()
+            .map(|(name, lines)| format!("{name}:\n  {}\n", lines.join("\n  ")))
+            .chain(clock)
+            .collect()
+    }
+}
+
 pub struct Inspector<'f> {
     pub fleet: &'f Fleet,
     pub json: bool,
@@ -176,11 +209,14 @@ impl Inspector<'_> {
     }
 
     pub fn network(&self, selector: &Selector) -> CliResult {
-        let results = self.get(selector, View::Network)?;
-        let describe = |sections: &BTreeMap<String, Vec<String>>| {
-            sections.iter().map(|(name, lines)| format!("{name}:\n  {}\n", lines.join("\n  "))).collect()
-        };
-        Ok(print_results(&results, self.json, || prefixed(&results, describe)))
+        let results = self.fleet.each(&self.nodes(selector)?, |node| {
+            let clock = match self.fleet.get(node, View::Clock) {
+                Err(error) if error.reason == Cause::Unsupported => None,
+                clock => Some(clock?),
+            };
+            Ok(Network { sections: self.fleet.get(node, View::Network)?, clock })
+        });
+        Ok(print_results(&results, self.json, || prefixed(&results, Network::describe)))
     }
 
     pub fn metrics(&self, selector: &Selector) -> CliResult {

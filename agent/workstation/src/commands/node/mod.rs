@@ -4,6 +4,7 @@ mod cancel;
 mod flags;
 pub(super) mod inspect;
 mod logs;
+mod probe;
 mod removal;
 mod renew;
 mod replace;
@@ -95,8 +96,10 @@ enum Command {
         #[arg(long)]
         replaced: bool,
     },
-    /// Show the links, addresses, routes and listening ports
+    /// Show the links, addresses, routes, resolvers and listening ports, and the clock's state
     Network(Selector),
+    /// Test a name, a TCP port or a URL from the nodes, and show which stage fails
+    Probe(probe::Probe),
     /// Print the Prometheus metrics
     Metrics(Selector),
     /// List the operations that are running, such as a restore or a drain
@@ -182,7 +185,7 @@ impl Options {
                 })
             }
             Command::Network(selector) => view.network(&selector),
-
+            Command::Probe(probe) => probe.run(fleet, json),
             Command::Metrics(selector) => view.metrics(&selector),
             Command::Operations(selector) => view.table(&selector, &inspect::OPERATIONS),
             Command::Cancel(cancel) => cancel.run(fleet, json),

@@ -56,12 +56,12 @@ impl RemovalFlags {
             let kube = fleet.cluster.adopted.then(|| access.session(json)).transpose()?.map(|it| it.0.kube);
             let adopted = kube.map(|kube| Removal { kube, drain: self.drain.get(), gone });
             let mut nodes = Vec::from_iter(selected.iter().map(|node| (*node, Ok(()))));
-            // An interrupted removal has powered these nodes off, and has left their VMs or their disks.
+            // An earlier removal has powered these nodes off, and may have left their VMs or their disks.
             let mut left = Vec::new();
             if !gone && adopted.is_none() {
                 nodes = self.confirmed.change.probe(fleet)?;
                 for (node, probe) in
-                    nodes.iter_mut().filter(|(node, probe)| probe.is_err() && vms.is_off(node))
+                    nodes.iter_mut().filter(|(node, probe)| probe.is_err() && vms.may_be_removed(node))
                 {
                     if has_left(access, fleet, node) {
                         *probe = Ok(());

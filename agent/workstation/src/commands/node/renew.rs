@@ -144,7 +144,7 @@ fn renew_admin(
     }
     secrets = change::update(file, now, false, |old| Ok(old.renewed(now)?))?;
     let local = connector::local_state().map(|state| state.join(KUBECONFIG));
-    for path in [cluster_file.directory().kubeconfig()].into_iter().chain(local) {
+    for path in [cluster_file.directory().seeds().join(KUBECONFIG)].into_iter().chain(local) {
         if kubeconfig::refresh(&path, &secrets)? {
             console.print(format!(
                 "renewed the admin certificate in {} and {}",

@@ -3,16 +3,14 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap_complete::ArgValueCompleter;
 use serde_json::json;
 
 use super::flags::DrainFlags;
 use crate::client::node_api::{Fleet, Runner};
-use crate::commands::completion;
 use crate::commands::deploy::ending;
 use crate::commands::deploy::seeds::{Life, SeedSource};
 use crate::commands::flags::hypervisor::{ImageFlag, TargetFlag, check_image, print_event};
-use crate::commands::flags::{ClusterAccess, ClusterFile, Context, SecretsFlags, load_inputs};
+use crate::commands::flags::{ClusterAccess, ClusterFile, Context, NodeNames, SecretsFlags, load_inputs};
 use crate::commands::prompt::confirm_rollout;
 use crate::console::Console;
 use crate::hypervisor::{self, Event, HypervisorError, Power, Problem, Replacement, Site};
@@ -28,9 +26,8 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(clap::Args)]
 pub struct ReplaceFlags {
-    /// The node
-    #[arg(value_name = "NODE", add = ArgValueCompleter::new(completion::nodes))]
-    node: String,
+    #[command(flatten)]
+    name: NodeNames,
     #[command(flatten)]
     secrets: SecretsFlags,
     #[command(flatten)]
@@ -67,7 +64,7 @@ impl ReplaceFlags {
         let (console, secrets_file) =
             (Console { json }, self.secrets.unambiguous_file(cx, &file.directory())?);
         let (cluster, secrets) = &load_inputs(file.path(), &secrets_file, Expired::All)?;
-        let (node, target) = (cluster.named(&self.node)?, self.target.get(cluster)?);
+        let (node, target) = (cluster.named(&self.name.one()?)?, self.target.get(cluster)?);
         let (access, image) =
             (&ClusterAccess { file, kubeconfig: self.kubeconfig.clone() }, self.image.get(target));
         let (driver, progress) =

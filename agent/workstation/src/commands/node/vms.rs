@@ -14,6 +14,7 @@ use crate::local;
 use crate::project::cluster_file::{Cluster, Node};
 use crate::project::secrets::{Expired, Secrets};
 use model::error::{CliError, CliResult, Diagnostic};
+use model::role::types::RoleName;
 use model::text::hidden::shown;
 
 const NOT_OWNED: &str = "delete the VM and its seed disk yourself: the seed still has the node's keys";
@@ -102,10 +103,13 @@ impl VmFlags {
 }
 
 impl Vms<'_> {
-    /// Whether the hypervisor has confirmed that the node's VM is off, or that only its data disks are left.
-    pub fn is_off(&self, node: &Node) -> bool {
-        let deletion = self.deletions.get(node.name.as_str());
-        deletion.is_some_and(|it| !it.is_empty() && it.vms.iter().all(|vm| vm.power == Power::Off))
+    /// Whether an unreachable node that has left the cluster counts as removed. A running VM is never deleted for that
+    /// reason. Only the hypervisor can confirm a load balancer's removal, because the cluster does not list it.
+    pub fn may_be_removed(&self, node: &Node) -> bool {
+        match self.deletions.get(node.name.as_str()) {
+            Some(deletion) => deletion.vms.iter().all(|vm| vm.power == Power::Off),
+            None => node.role != RoleName::LoadBalancer,
+        }
     }
 
     /// Prints what a dry run would delete, or deletes it.

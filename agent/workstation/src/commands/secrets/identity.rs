@@ -88,7 +88,7 @@ impl Options {
         let (cluster, secrets) = load_inputs(self.inputs.cluster_file.path(), &file, Expired::All)?;
         file.check_recipients(&secrets.recipients)?;
         // Another copy of the secrets file may have added an operator, who needs new files too.
-        let registry = Registry::load(cluster, secrets, file)?;
+        let registry = Registry::load(cluster, secrets, file, &self.inputs.cluster_file.directory())?;
         let (cluster, file) = (&registry.cluster, &registry.file);
         let record = &registry.ledger.identity;
         let stored = &Secrets { node_api: Some(registry.api.clone()), ..registry.secrets.clone() };
@@ -103,6 +103,7 @@ impl Options {
             skip: &self.skip,
             force: self.force,
             token_key: None,
+            colleagues: registry.colleagues(),
         };
         if stored.rotation.is_some() && saved.rotation.is_none() {
             return self.catch_up(&rotator, stored, record);
@@ -136,7 +137,7 @@ impl Options {
         if start.is_some() && !rotation::has_expired_ca(&planned) {
             rotator.take_snapshot(saved)?;
         }
-        registry.save()?;
+        registry.save_revocations()?;
         let secrets = rotator
             .run(rotator.save(stored, |it, now| change(it.following(record, now)?, now))?, self.until)?;
         // The cluster may now refuse the credentials of the first observation.
@@ -316,7 +317,7 @@ impl Options {
         lines.push(format!("next: back up {}, and replace every copy of it", rotator.file.path().display()));
         if !rotator.operators(secrets).is_empty() {
             lines.push(format!(
-                "next: send each colleague the new files in {}",
+                "next: send each colleague and CI job the new files in {}; with the secrets file, `kindling operator login NAME` writes them too",
                 rotator.directory.operators().display()
             ));
         }

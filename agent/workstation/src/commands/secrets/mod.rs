@@ -2,14 +2,16 @@
 
 mod identity;
 mod keys;
+mod recipients;
 
 use std::path::{Path, PathBuf};
 
+use serde_json::{Value, json};
 use time::OffsetDateTime;
 
 use crate::client::ledger::Fetched;
 use crate::commands::flags::{ClusterFile, Context, SecretsFlags};
-use crate::console;
+use crate::console::{self, Console};
 use crate::project::directory::seen::Seen;
 use crate::project::directory::{KUBECONFIG, SEEDS};
 use crate::project::recover;
@@ -19,7 +21,9 @@ use crate::project::secrets::sealed::{self, SecretsFile};
 use crate::project::secrets::{Expired, Secrets, change};
 use keys::{DestroyOptions, FetchOptions};
 use model::error::{CliResult, Exit};
+use model::pki;
 use model::role::encryption::Key;
+use model::role::types::Timestamp;
 use model::text::input::Report;
 use model::text::output::DRY_RUN;
 use model::text::shell;
@@ -51,6 +55,9 @@ pub enum SecretsCommand {
     RotateIdentity(Box<identity::Options>),
     /// Add a new key for encrypting Secrets at rest; the previous keys stay, for earlier snapshots
     RotateEncryptionKey(ChangeOptions),
+    /// List, add or remove the colleagues who can decrypt the secrets file
+    #[command(subcommand)]
+    Recipients(recipients::Command),
     /// Add the encryption keys, operators, revocations and passwords that the cluster has and the secrets file lacks
     Fetch(FetchOptions),
     /// Permanently remove a retired encryption key from the cluster and from the secrets file
@@ -68,6 +75,9 @@ pub struct ChangeOptions {
     /// Check the secrets file; change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
 }
 
 #[derive(clap::Args)]
@@ -88,25 +98,28 @@ pub struct RecoverOptions {
     /// Check that the secrets can be recovered; change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
 }
 
-/// Prints the result of a dry run.
-pub(super) fn would(action: &str, paths: &[&Path]) -> CliResult {
-    paths.iter().for_each(|path| println!("would {action} {}", path.display()));
-    println!("{DRY_RUN}");
-    Ok(Exit::Done)
+/// Returns the text of a dry run.
+pub(super) fn would(action: &str, paths: &[impl AsRef<Path>]) -> String {
+    String::from_iter(paths.iter().map(|path| format!("would {action} {}\n", path.as_ref().display())))
+        + DRY_RUN
 }
 
 impl SecretsCommand {
     pub fn run(self, cx: &Context) -> CliResult {
         match self {
-            Self::Renew(options) => renew(&options.secrets_file.file(cx), options.dry_run),
-            Self::Rotate(options) => rotate(&options.secrets_file.file(cx), options.dry_run),
-            Self::AddNodeApi(options) => add_node_api(&options.secrets_file.file(cx), options.dry_run),
+            Self::Renew(options) => options.renew(&options.secrets_file.file(cx)),
+            Self::Rotate(options) => options.rotate(&options.secrets_file.file(cx)),
+            Self::AddNodeApi(options) => options.add_node_api(&options.secrets_file.file(cx)),
             Self::RotateEncryptionKey(options) => {
-                rotate_encryption_key(&options.secrets_file.file(cx), options.dry_run)
+                options.rotate_encryption_key(&options.secrets_file.file(cx))
             }
             Self::RotateIdentity(options) => options.run(cx),
+            Self::Recipients(command) => command.run(cx),
             Self::Fetch(options) => options.run(cx),
             Self::DestroyEncryptionKey(options) => options.run(cx),
             Self::Recover(options) => options.run(),
@@ -114,76 +127,88 @@ impl SecretsCommand {
     }
 }
 
-pub(super) fn renew(secrets: &SecretsFile, dry_run: bool) -> CliResult {
-    change::renew(secrets, OffsetDateTime::now_utc(), dry_run)?;
-    if dry_run {
-        return would("renew the bootstrap token and the admin certificate in", &[secrets.path()]);
+impl ChangeOptions {
+    /// Prints `text`, or the `action` of a dry run. `result` has the command's own JSON keys.
+    fn print(&self, file: &SecretsFile, mut result: Value, action: &str, text: String) -> CliResult {
+        (result["version"], result["dry_run"]) = (1.into(), self.dry_run.into());
+        result["path"] = file.path().to_string_lossy().into();
+        Console { json: self.json }
+            .result(&result, if self.dry_run { would(action, &[file.path()]) } else { text });
+        Ok(Exit::Done)
     }
-    println!("renewed the bootstrap token and the admin certificate in {}", secrets.path().display());
-    refresh_kubeconfig(secrets)
-}
 
-/// Gives the rendered kubeconfig the new admin certificate.
-fn refresh_kubeconfig(file: &SecretsFile) -> CliResult {
-    let (secrets, _) = Secrets::load_with(file, None, OffsetDateTime::now_utc(), Expired::All)?;
-    let path = file.path().with_file_name(SEEDS).join(KUBECONFIG);
-    if kubeconfig::refresh(&path, &secrets)? {
-        println!("updated {}", path.display());
+    /// Gives the rendered kubeconfig the new admin certificate, and prints the result.
+    fn finish_renewal(&self, file: &SecretsFile, action: &str, mut text: String) -> CliResult {
+        let mut result = json!({ "kubeconfig": null, "admin_expires": null });
+        if !self.dry_run {
+            let (secrets, _) = Secrets::load_with(file, None, OffsetDateTime::now_utc(), Expired::All)?;
+            result["admin_expires"] =
+                json!(pki::end_of(&secrets.admin.certificate).map(|it| Timestamp(it).to_string()));
+            let path = file.path().with_file_name(SEEDS).join(KUBECONFIG);
+            if kubeconfig::refresh(&path, &secrets)? {
+                text += &format!("\nupdated {}", path.display());
+                result["kubeconfig"] = path.to_string_lossy().into();
+            }
+        }
+        self.print(file, result, action, text)
     }
-    Ok(Exit::Done)
-}
 
-fn add_node_api(secrets: &SecretsFile, dry_run: bool) -> CliResult {
-    let (now, path) = (OffsetDateTime::now_utc(), secrets.path().display());
-    if Secrets::load_with(secrets, None, now, Expired::All)?.0.node_api.is_some() {
-        println!("{path} already has the keys of the node API");
-        return Ok(Exit::Done);
+    fn renew(&self, file: &SecretsFile) -> CliResult {
+        change::renew(file, OffsetDateTime::now_utc(), self.dry_run)?;
+        let text =
+            format!("renewed the bootstrap token and the admin certificate in {}", file.path().display());
+        self.finish_renewal(file, "renew the bootstrap token and the admin certificate in", text)
     }
-    change::change(secrets, now, dry_run, |old| {
-        Ok(Secrets { node_api: Some(NodeApiSecrets::initial(&old.ca.key)), ..old })
-    })?;
-    if dry_run {
-        return would("add the keys of the node API to", &[secrets.path()]);
-    }
-    println!(
-        "added the keys of the node API to {path}\nnext: run `kindling secrets renew` and `kindling render`, and reboot each node with its new seed"
-    );
-    Ok(Exit::Done)
-}
 
-fn rotate(secrets: &SecretsFile, dry_run: bool) -> CliResult {
-    change::rotate(secrets, OffsetDateTime::now_utc(), dry_run)?;
-    if dry_run {
-        return would(
-            "rotate the bootstrap token, the admin certificate and the passwords in",
-            &[secrets.path()],
+    fn rotate(&self, file: &SecretsFile) -> CliResult {
+        change::rotate(file, OffsetDateTime::now_utc(), self.dry_run)?;
+        let text = format!(
+            "rotated the bootstrap token, the admin certificate, the VRRP password and the HAProxy stats password in {}\n\
+             the CAs and the service account keys are unchanged, so a running cluster keeps working\n\
+             next: run `kindling render` and, for a running cluster, `kindling apply`. Until then, old and\n\
+             new passwords can coexist: VRRP version 3 sends no password, and each HAProxy checks only its own stats password",
+            file.path().display()
         );
+        self.finish_renewal(
+            file,
+            "rotate the bootstrap token, the admin certificate and the passwords in",
+            text,
+        )
     }
-    println!(
-        "rotated the bootstrap token, the admin certificate, the VRRP password and the HAProxy stats password in {}\n\
-         the CAs and the service account keys are unchanged, so a running cluster keeps working\n\
-         next: run `kindling render` and, for a running cluster, `kindling apply`. Until then, old and\n\
-         new passwords can coexist: VRRP version 3 sends no password, and each HAProxy checks only its own stats password",
-        secrets.path().display()
-    );
-    refresh_kubeconfig(secrets)
-}
 
-fn rotate_encryption_key(secrets: &SecretsFile, dry_run: bool) -> CliResult {
-    let key = Key::generate()?;
-    change::change(secrets, OffsetDateTime::now_utc(), dry_run, |mut secrets| {
-        secrets.components.encryption_keys.insert(0, key.clone());
-        Ok(secrets)
-    })?;
-    if dry_run {
-        return would("add an encryption key to", &[secrets.path()]);
+    fn add_node_api(&self, file: &SecretsFile) -> CliResult {
+        let (now, path) = (OffsetDateTime::now_utc(), file.path().display());
+        if Secrets::load_with(file, None, now, Expired::All)?.0.node_api.is_some() {
+            let text = format!("{path} already has the keys of the node API");
+            return self.print(file, json!({ "changed": false }), "change nothing in", text);
+        }
+        change::change(file, now, self.dry_run, |old| {
+            Ok(Secrets { node_api: Some(NodeApiSecrets::initial(&old.ca.key)), ..old })
+        })?;
+        let text = format!(
+            "added the keys of the node API to {path}\nnext: run `kindling secrets renew` and `kindling render`, and reboot each node with its new seed"
+        );
+        self.print(file, json!({ "changed": true }), "add the keys of the node API to", text)
     }
-    println!(
-        "added the encryption key {} to {}\nnext: back up the file, because no snapshot can be restored without its key. For a running cluster, then run `kindling apply`",
-        key.name(),
-        secrets.path().display()
-    );
-    Ok(Exit::Done)
+
+    fn rotate_encryption_key(&self, file: &SecretsFile) -> CliResult {
+        let key = Key::generate()?;
+        change::change(file, OffsetDateTime::now_utc(), self.dry_run, |mut secrets| {
+            secrets.components.encryption_keys.insert(0, key.clone());
+            Ok(secrets)
+        })?;
+        let text = format!(
+            "added the encryption key {} to {}\nnext: back up the file, because no snapshot can be restored without its key. For a running cluster, then run `kindling apply`",
+            key.name(),
+            file.path().display()
+        );
+        self.print(
+            file,
+            json!({ "key": (!self.dry_run).then(|| key.name()) }),
+            "add an encryption key to",
+            text,
+        )
+    }
 }
 
 impl RecoverOptions {
@@ -191,26 +216,41 @@ impl RecoverOptions {
         let (now, directory) = (OffsetDateTime::now_utc(), self.cluster_file.directory());
         let from = &self.from.clone().unwrap_or_else(|| directory.seeds());
         let path = self.secrets.clone().unwrap_or_else(|| directory.secrets());
+        let console = Console { json: self.json };
+        let finish = |path: &Path, changed: bool, is_complete: Option<bool>, text: String| {
+            let result = json!({ "version": 1, "dry_run": self.dry_run, "path": path.to_string_lossy(), "changed": changed, "from_cluster": is_complete });
+            console.result(&result, text);
+            Ok(Exit::Done)
+        };
+        let (recipients, existing) = (self.recipients.read()?, SecretsFile::new(&path, None));
+        if recover::is_recovered(from, &existing, &recipients, now) {
+            let text = format!(
+                "{} already has the keys from {}; nothing was changed",
+                existing.path().display(),
+                from.display()
+            );
+            return finish(existing.path(), false, None, text);
+        }
         let mut fetched = Err("no node was contacted".to_owned());
-        let path =
-            recover::recover_with(from, &path, self.recipients.read()?, now, self.dry_run, |secrets| {
-                let Some(cluster) =
-                    (!self.offline).then(|| self.cluster_file.load_optional().ok()).flatten().flatten()
-                else {
-                    return Ok(());
-                };
-                match Fetched::from(&cluster, secrets) {
-                    Ok(found) => {
-                        found.check(secrets).map_err(recover::RecoverError::Outdated)?;
-                        fetched = Ok((found.add_to(secrets, &cluster, true)?, found.ledger, cluster.name))
-                    }
-                    Err(error) => fetched = Err(error.cause()),
+        let path = recover::recover_with(from, &path, recipients, now, self.dry_run, |secrets| {
+            let Some(cluster) =
+                (!self.offline).then(|| self.cluster_file.load_optional().ok()).flatten().flatten()
+            else {
+                return Ok(());
+            };
+            match Fetched::from(&cluster, secrets) {
+                Ok(found) => {
+                    found.check(secrets).map_err(recover::RecoverError::Outdated)?;
+                    fetched = Ok((found.add_to(secrets, &cluster, true)?, found.ledger, cluster.name))
                 }
-                Ok(())
-            })?;
+                Err(error) => fetched = Err(error.cause()),
+            }
+            Ok(())
+        })?;
+        let is_complete = Some(fetched.is_ok());
         match fetched {
             Ok((changes, ledger, cluster)) => {
-                changes.iter().for_each(|change| println!("from the cluster: {change}"));
+                changes.iter().for_each(|change| console.print(format!("from the cluster: {change}")));
                 if !self.dry_run {
                     Seen::read(&directory, &cluster).record_retired(ledger.retired.union(&ledger.destroyed));
                 }
@@ -220,9 +260,9 @@ impl RecoverOptions {
             )),
         }
         if self.dry_run {
-            return would("write", &[&path]);
+            return finish(&path, true, is_complete, would("write", &[&path]));
         }
-        println!(
+        let text = format!(
             "wrote {} with the CAs and the service account key from {}\n\
              generated a new bootstrap token and a new admin certificate\n\
              next: back up the file, then run `kindling check --secrets {}` to find missing passwords",
@@ -230,6 +270,6 @@ impl RecoverOptions {
             from.display(),
             shell::argument(&path)
         );
-        Ok(Exit::Done)
+        finish(&path, true, is_complete, text)
     }
 }

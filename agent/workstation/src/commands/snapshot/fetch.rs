@@ -5,15 +5,17 @@ use crate::commands::completion;
 use crate::commands::flags::{Context, CredentialFlag, Inputs};
 use crate::console::Console;
 use crate::project::cluster_file::Cluster;
-use crate::project::files::{self, FileError};
+use crate::project::files::Output;
 use crate::project::secrets::Expired;
-use crate::snapshot::live::{failed, find, save};
+use crate::snapshot::live::{self, failed};
 use clap_complete::ArgValueCompleter;
+use host::Host;
+use host::linux::Linux;
 use model::error::{CliResult, Exit};
 use model::role::types::Timestamp;
 use model::text::output::DRY_RUN;
 use serde_json::json;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 use time::OffsetDateTime;
 
@@ -35,7 +37,7 @@ pub struct Fetch {
     /// Find the snapshot or the etcd member, but download nothing
     #[arg(long)]
     dry_run: bool,
-    /// The file or, with --from, the directory to create [default: CLUSTER-TIME.db]
+    /// The file or, with --from, the directory to create; an earlier snapshot in that file is renamed [default: CLUSTER-TIME.db]
     out: Option<PathBuf>,
 }
 
@@ -52,15 +54,22 @@ impl Fetch {
             return StoredSnapshot { node, snapshot, out, dry_run }
                 .run(&credential.connect(&inputs.cluster_file)?, json);
         }
-        let (cluster, secrets) = inputs.load(cx, Expired::All)?;
-        let out = out.unwrap_or_else(|| default_name(&cluster));
-        let remedy = "specify a different output file, or remove the existing file";
-        if out.symlink_metadata().is_ok() {
-            return Err(failed(FileError::Exists { path: out, remedy: remedy.into() }));
-        }
-        let (name, member) = find(&cluster, &secrets, node.as_deref())?;
+        let is_snapshot = |path: &Path| Linux::default().has_valid_checksum(path).unwrap_or(false);
+        let remedy =
+            "the file is not a snapshot: specify a different output file, or remove the existing file";
+        let output = |cluster: &Cluster| {
+            Output::new(out.clone().unwrap_or_else(|| default_name(cluster)), is_snapshot, remedy)
+        };
+        let (output, (name, stream)) = if credential.replaces(&inputs.secrets_file, &inputs.secrets(cx)?) {
+            let fleet = credential.connect(&inputs.cluster_file)?;
+            (output(&fleet.cluster)?, live::open_by_node_api(&fleet, node.as_slice())?)
+        } else {
+            let (cluster, secrets) = inputs.load(cx, Expired::All)?;
+            (output(&cluster)?, live::open(&cluster, &secrets, node.as_slice())?)
+        };
+        let (out, previous) = (&output.path, output.previous.as_ref().map(|it| it.to_string_lossy()));
         let print = |bytes: Option<u64>, text: String| {
-            let value = json!({ "version": 1, "dry_run": dry_run, "path": out.to_string_lossy(), "node": name, "bytes": bytes });
+            let value = json!({ "version": 1, "dry_run": dry_run, "path": out.to_string_lossy(), "previous": previous, "node": name, "bytes": bytes });
             Console { json }.result(&value, text);
         };
         if dry_run {
@@ -69,11 +78,7 @@ impl Fetch {
         }
         let begun = Instant::now();
         let mut bytes = 0;
-        files::write_new_by(&out, 0o600, remedy, |file| {
-            bytes = save(&member, file)?;
-            Ok(())
-        })
-        .map_err(failed)?;
+        output.write(|file| live::save(stream, file).map(|size| bytes = size)).map_err(failed)?;
         print(
             Some(bytes),
             format!(

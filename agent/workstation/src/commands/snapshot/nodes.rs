@@ -18,6 +18,7 @@ use crate::snapshot::live::members;
 use model::error::{CliError, CliResult, Exit};
 use model::node_api::call::{REPLACED_SUFFIX, View};
 use model::node_api::operation::Operation;
+use model::node_api::views::StoredSnapshot;
 use model::text::table;
 
 #[derive(clap::Args)]
@@ -26,15 +27,15 @@ pub struct Nodes {
     pub access: ClusterAccess,
     #[command(flatten)]
     credential: CredentialFlag,
-    /// Only this node [default: all nodes that run an etcd member]
-    #[arg(long, value_name = "NAME", add = ArgValueCompleter::new(completion::nodes))]
-    node: Option<String>,
+    /// Only this node; may be repeated [default: all nodes that run an etcd member]
+    #[arg(long, value_name = "NAME", value_delimiter = ',', add = ArgValueCompleter::new(completion::nodes))]
+    node: Vec<String>,
 }
 
 impl Nodes {
     /// Whether a flag on the command line requires the node API.
     pub fn needs_node_api(&self) -> bool {
-        self.node.is_some() || self.credential.is_given()
+        !self.node.is_empty() || self.credential.is_given()
     }
 
     fn fleet(&self) -> Result<Option<Fleet>, CliError> {
@@ -47,7 +48,7 @@ impl Nodes {
     where
         T: serde::de::DeserializeOwned + Send + Sync,
     {
-        let nodes: Vec<&Node> = members(&fleet.cluster, self.node.as_deref())?;
+        let nodes: Vec<&Node> = members(&fleet.cluster, &self.node)?;
         let results = fleet.each(&nodes, |node| fleet.get(node, view));
         let is_external = nodes.iter().all(|node| !node.role.runs_kubelet());
         Ok((self.needs_node_api() || is_external || successes(&results).next().is_some()).then_some(results))
@@ -64,7 +65,14 @@ impl Nodes {
                 nodes.retain(|(_, result)| result.as_ref().inspect_err(|error| console::warn(error)).is_ok());
             }
             let rollout = Rollout { fleet, json, dry_run, yes: true };
-            return Ok(rollout.run(&nodes, &|runner, node| runner.run(node, Operation::TakeSnapshot)));
+            return Ok(rollout.run(&nodes, &|runner, node| {
+                runner.run(node, Operation::TakeSnapshot)?;
+                let stored: Vec<StoredSnapshot> =
+                    if json && !dry_run { fleet.get(node, View::Snapshots)? } else { Vec::new() };
+                // The name of a copy in `[snapshots] folder` starts with a node's name and a slash.
+                runner.attach("snapshot", &stored.iter().rfind(|it| !it.name.contains('/')));
+                Ok(())
+            }));
         }
         annotations::now(&self.access, dry_run, json)
     }

@@ -22,6 +22,9 @@ use model::health::Facts;
 use model::node_api::views::NodeStatus;
 use model::pki::end_of;
 
+/// Kindling issues a kubeconfig for a year, unless the operator passes `--expires-in`.
+const MIN_WATCHED_VALIDITY: time::Duration = time::Duration::days(364);
+
 impl Queries<'_> {
     /// Runs the queries that do not depend on the nodes' reports.
     pub fn objects(&self, has_all_pods: bool) -> Result<Api, ApiFailure> {
@@ -71,7 +74,7 @@ impl Queries<'_> {
                 tokens,
                 serving_requests,
                 ca: end_of(&self.config.ca),
-                admin: end_of(&self.config.certificate),
+                admin: self.kubeconfig_expiry(),
                 planes,
                 external_etcd: join(etcd),
                 ..Api::default()
@@ -107,6 +110,12 @@ impl Queries<'_> {
         let server_time = self.or_gap(Part::Clock, self.kube.clock().map(Some));
         let gaps = self.gaps.into_inner().expect("no query panics");
         Api { kubelets, database, vip, volumes, server_time, gaps, ..api }
+    }
+
+    /// A credential that was issued with an expiry is meant to expire, which is no fault of the cluster.
+    fn kubeconfig_expiry(&self) -> Option<time::OffsetDateTime> {
+        let (start, end) = model::pki::validity(&self.config.certificate)?;
+        (end - start >= MIN_WATCHED_VALIDITY).then_some(end)
     }
 
     fn readyz_error(&self) -> Option<String> {

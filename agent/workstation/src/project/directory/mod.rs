@@ -3,6 +3,7 @@
 //! The cluster directory contains the cluster file. If that directory has neither secrets nor seeds, the current
 //! directory provides them.
 
+pub mod issued;
 mod lock;
 pub mod restore_attempt;
 pub mod seen;
@@ -10,8 +11,9 @@ pub mod versions;
 
 use std::path::{Path, PathBuf};
 
+use super::files::{self, FileError};
 pub use lock::Lock;
-use model::role::types::ClusterName;
+use model::role::types::{ClusterName, DnsName};
 use restore_attempt::RestoreAttempt;
 
 pub const CLUSTER_FILE: &str = "cluster.toml";
@@ -26,6 +28,9 @@ pub const INVENTORY: &str = "inventory.json";
 /// The directory for what Kindling records on this workstation, such as the disks of a local cluster.
 pub const LOCAL_STATE: &str = ".kindling";
 const OPERATORS: &str = "operators";
+const ISSUED: &str = "issued";
+/// The symbolic links in [`LOCAL_STATE`] to the credential and the kubeconfig of `kindling operator login`.
+const LOGIN: [&str; 2] = ["login.pem", "login.conf"];
 
 #[derive(Debug, Clone)]
 pub struct ClusterDirectory {
@@ -73,12 +78,35 @@ impl ClusterDirectory {
         if is_script { SEEDS.into() } else { self.seeds() }
     }
 
+    /// Returns the default kubeconfig.
     pub fn kubeconfig(&self) -> PathBuf {
-        self.seeds().join(KUBECONFIG)
+        let [_, link] = self.login();
+        if link.is_symlink() { link } else { self.seeds().join(KUBECONFIG) }
     }
 
+    /// Returns the default credential for the node API.
     pub fn credential(&self) -> PathBuf {
-        self.seeds().join(CREDENTIAL)
+        let [link, _] = self.login();
+        if link.is_symlink() { link } else { self.seeds().join(CREDENTIAL) }
+    }
+
+    fn login(&self) -> [PathBuf; 2] {
+        LOGIN.map(|name| self.home.join(LOCAL_STATE).join(name))
+    }
+
+    /// Makes an operator's credential and kubeconfig in [`Self::operators`] the defaults.
+    pub fn log_in(&self, name: &DnsName) -> Result<(), FileError> {
+        files::create_private_directory(&self.home.join(LOCAL_STATE))?;
+        for link in self.login() {
+            let target = format!("../{OPERATORS}/{name}.{}", link.extension().unwrap_or_default().display());
+            let removed = if link.is_symlink() { std::fs::remove_file(&link) } else { Ok(()) };
+            removed.and_then(|()| std::os::unix::fs::symlink(target, &link)).map_err(files::failed(&link))?;
+        }
+        Ok(())
+    }
+
+    pub fn issued(&self) -> issued::Records {
+        issued::Records(self.own.join(ISSUED))
     }
 
     /// Returns the file that records what this directory has seen of the cluster.

@@ -11,7 +11,7 @@ use crate::project::files;
 use host::api::operators::user_name;
 use model::error::CliError;
 use model::node_api::authority::Authority;
-use model::node_api::operator::Operator;
+use model::node_api::operator::{Access, Operator};
 use model::pki::{self, Leaf, PkiError};
 use model::role::types::{DnsName, Secret};
 
@@ -33,7 +33,7 @@ pub fn paths(directory: &Path, name: &DnsName) -> [PathBuf; 2] {
     ["pem", "conf"].map(|extension| directory.join(format!("{name}.{extension}")))
 }
 
-/// Writes the files at [`paths`].
+/// Writes the files at [`paths`]. The role `backup` gets no kubeconfig.
 pub fn write(
     cluster: &Cluster,
     secrets: &Secrets,
@@ -41,12 +41,14 @@ pub fn write(
     directory: &Path,
 ) -> Result<(), CliError> {
     let user = user_name(&operator.name, &operator.id);
-    let leaf =
-        Leaf { common_name: &user, organization: None, names: &[], server: false, life: KUBECONFIG_VALIDITY };
-    let pair = pki::issue(secrets.client_ca(), &leaf, OffsetDateTime::now_utc())?;
+    let now = OffsetDateTime::now_utc();
+    let life = operator.expires.map_or(KUBECONFIG_VALIDITY, |end| KUBECONFIG_VALIDITY.min(end - now));
+    let leaf = Leaf { common_name: &user, organization: None, names: &[], server: false, life };
+    let pair = pki::issue(secrets.client_ca(), &leaf, now)?;
     let texts = [
         secrets.credential(operator)?,
-        Some(kubeconfig_for(cluster, secrets, operator.name.as_str(), &pair)),
+        (operator.role != Access::Backup)
+            .then(|| kubeconfig_for(cluster, secrets, operator.name.as_str(), &pair)),
     ];
     files::create_private_directory(directory)?;
     for (path, text) in paths(directory, &operator.name).iter().zip(texts) {

@@ -34,11 +34,8 @@ impl NodeApiSecrets {
     /// Derives the initial secrets from the key of the Kubernetes CA, whose holder already controls every node. A recovered
     /// secrets file, or a backup from before the node API, therefore leads to the CA that the nodes trust.
     pub fn initial(ca_key: &PrivateKey) -> Self {
-        let admin = Operator {
-            name: ADMIN.parse().expect("the name is valid"),
-            role: Access::Admin,
-            id: "0000000000".parse().expect("the ID is valid"),
-        };
+        let id = "0000000000".parse().expect("the ID is valid");
+        let admin = Operator::new(ADMIN.parse().expect("the name is valid"), Access::Admin, id);
         Self { key: secret_of(ca_key), credentials: vec![Issued { operator: admin, revoked: false }] }
     }
 
@@ -62,7 +59,7 @@ impl NodeApiSecrets {
     /// Revokes a credential, even one that is not listed. Returns whether the admin credential has been replaced.
     pub fn revoke(&mut self, id: Id) -> Result<bool, PkiError> {
         let operator =
-            |name: &str, role, id| Operator { name: name.parse().expect("the name is valid"), role, id };
+            |name: &str, role, id| Operator::new(name.parse().expect("the name is valid"), role, id);
         match self.credentials.iter_mut().find(|it| it.operator.id == id) {
             Some(issued) => issued.revoked = true,
             None => self
@@ -77,13 +74,21 @@ impl NodeApiSecrets {
         Ok(needs_admin)
     }
 
-    /// Adds the credentials and the revocations of another copy of the list.
-    pub fn merge(&mut self, other: &Self) {
-        for issued in &other.credentials {
+    /// Adds the revocations of another copy of the list, and the admin credential that replaces a revoked one.
+    pub fn merge_revocations(&mut self, other: &Self) {
+        for issued in other.credentials.iter().filter(|it| it.revoked || it.operator.name.as_str() == ADMIN) {
             match self.credentials.iter_mut().find(|it| it.operator.id == issued.operator.id) {
                 Some(known) => known.revoked |= issued.revoked,
                 None => self.credentials.push(issued.clone()),
             }
+        }
+    }
+
+    /// Adds a credential, or replaces its entry. A revoked credential stays revoked.
+    pub fn insert(&mut self, operator: Operator) {
+        match self.credentials.iter_mut().find(|it| it.operator.id == operator.id) {
+            Some(known) => known.operator = operator,
+            None => self.credentials.push(Issued { operator, revoked: false }),
         }
     }
 
@@ -93,11 +98,11 @@ impl NodeApiSecrets {
              # `kindling operator` maintains this list. Do not remove entries: new nodes learn the revocations from it.\ncredentials = [\n",
             self.key.expose()
         );
-        for Issued { operator: Operator { name, role, id }, revoked } in &self.credentials {
+        for Issued { operator: Operator { name, role, id, .. }, revoked } in &self.credentials {
             let _ = writeln!(
                 text,
                 "  {{ name = \"{name}\", role = \"{}\", id = \"{id}\", revoked = {revoked} }},",
-                role.name()
+                role.listed().name()
             );
         }
         Secret::new(text + "]")
@@ -110,7 +115,7 @@ impl NodeApiSecrets {
             let (id, revoked) =
                 (entry.required_secret("id", RESTORE_FILE), entry.required("revoked", RESTORE_FILE));
             entry.finish();
-            Some(Issued { operator: Operator { name: name?, role: role?, id: id? }, revoked: revoked? })
+            Some(Issued { operator: Operator::new(name?, role?, id?), revoked: revoked? })
         };
         let credentials: Vec<Option<Issued>> =
             section.sections("credentials").into_iter().map(read).collect();

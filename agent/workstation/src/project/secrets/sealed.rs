@@ -23,6 +23,8 @@ const NAME_ONE: &str =
     "specify an age identity file (AGE-SECRET-KEY-1...) with --age-identity FILE or KINDLING_AGE_IDENTITY";
 const RESTORE: &str = "restore the secrets file from a backup, or pass its path with --secrets. Without a backup, `kindling secrets recover` \
                        recreates it from a control plane seed. New secrets do not work with an existing cluster";
+const MERGE: &str = "take the pushed version with `git checkout @{upstream} -- FILE`, run `kindling secrets fetch`, and repeat \
+                     your own change. If your change is a key rotation, keep your version instead";
 /// The most bytes of an encrypted file, whose armor takes a third more than the text, and of what is in it.
 const MAX_FILE_BYTES: u64 = 2 * input_file::WRITTEN;
 
@@ -45,6 +47,22 @@ impl SecretsFile {
 
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Whether the file exists, and is plain or has an identity that may decrypt it.
+    pub fn is_available(&self) -> bool {
+        self.path.exists() && (self.identity.is_some() || !self.bytes().is_ok_and(|it| is_sealed(&it)))
+    }
+
+    /// Returns the public keys of the operator's identities.
+    pub fn own_recipients(&self) -> Result<Vec<String>, Report> {
+        let identities = self.identity.as_deref().map(identities).transpose()?;
+        Ok(identities.iter().flatten().map(|it| it.to_public().to_string()).collect())
+    }
+
+    /// Returns the encrypted file that stands in for this plain one.
+    pub fn sealed(&self) -> Self {
+        Self { path: format!("{}.age", self.path.display()).into(), identity: self.identity.clone() }
     }
 
     /// Fails unless the file is encrypted for exactly `listed`, its `age_recipients`. Otherwise a write would lock out a
@@ -87,6 +105,12 @@ impl SecretsFile {
     /// Reads the plain text. A file that is not encrypted must be readable by its owner alone.
     pub(super) fn read(&self) -> Result<Source, Report> {
         match self.bytes() {
+            Ok(bytes)
+                if is_sealed(&bytes)
+                    && bytes.split(|it| *it == b'\n').any(|it| it.starts_with(b"<<<<<<< ")) =>
+            {
+                Err(files::problem(&self.path, "the file has an unresolved git conflict", MERGE))
+            }
             Ok(bytes) if is_sealed(&bytes) => {
                 let text = self.open(&bytes)?;
                 Ok(Source::new(&self.path, text.expose()))
@@ -181,7 +205,7 @@ pub fn recipients(given: &[String], files: &[PathBuf]) -> Result<Vec<String>, Re
         }
         Ok(())
     };
-    given.iter().try_for_each(|text| add(Path::new("--age-recipient"), text))?;
+    given.iter().try_for_each(|text| add(Path::new("the command line"), text))?;
     for path in files {
         let source = files::read(path, "specify a file with one age recipient per line")?;
         let lines = source.text.lines().map(str::trim).filter(|l| !l.is_empty() && !l.starts_with('#'));
