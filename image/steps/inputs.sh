@@ -140,8 +140,8 @@ keys() {
     KEY_IMAGES=$(combine "$images" "$(digest "$IMAGE"/steps/{store.sh,images.sh,image-names,image-file,fill-store,settle-store})")
     KEY_TREE=$(combine "$EPOCH" "$KEY_BASE" "$KEY_IMAGES" "$kubernetes" "$(digest "$AGENT")" "$(cri_dockerd_key)" \
         "$(digest -L ${EXTRA_CA:+"$EXTRA_CA"} ${SSH_KEY:+"$SSH_KEY"} ${PUBLISHER_KEY:+"$PUBLISHER_KEY"})" \
-        "$(digest -L "${USER_ADDONS[@]}")" "${EXTRA_UNITS[*]}" \
-        "$(digest "$IMAGE"/steps/{tree.sh,etcd.sh,verify.sh,node-needs,extras.sh,addons.sh,units.sh,cri-dockerd.sh,settle-times} "$ROOT/docs/image.md")")
+        "$(digest -L "${USER_ADDONS[@]}")" "$(! needs_gateway_api || echo gateway-api)" "${EXTRA_UNITS[*]}" \
+        "$(digest "$IMAGE"/steps/{tree.sh,etcd.sh,verify.sh,node-needs,extras.sh,addons.sh,gateway-api.sh,units.sh,cri-dockerd.sh,settle-times} "$ROOT/docs/image.md")")
     KEY_DISK=$(combine "$KEY_TREE" "$KEY_INITRD" "$(digest ${SECURE_BOOT_CERTIFICATE:+"$(realpath "$SECURE_BOOT_CERTIFICATE")"})" "$(digest "$IMAGE/disk" "$IMAGE/steps/disk.sh")")
     # Versions are compared by the boot loader and by systemd-sysupdate: Kubernetes first, then time. With `kindling_` it is a
     # partition's label, which has at most 36 characters.

@@ -16,6 +16,7 @@ node_tree() {
     mkdir -p "$TREE/usr/share/kindling/addons"
     [[ $KUBERNETES != dir ]] || lay_kubernetes
     install_addons
+    lay_gateway_api
     lay_cri_dockerd
     lay_cni_plugins
     lay_store

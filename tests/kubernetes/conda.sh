@@ -22,9 +22,9 @@ source_key() {
 conda_install() {
 	local specs spec wanted actual
 	[ "$(uname -m)" = x86_64 ] ||
-		die "Kubernetes $version is pinned for x86_64 only, and this host is $(uname -m); set KUBERNETES_SOURCE=release"
+		die "${conda_pins##*/} is pinned for x86_64 only, and this host is $(uname -m); set KUBERNETES_SOURCE=release"
 	command -v micromamba >/dev/null ||
-		die "Kubernetes $version comes from conda-forge, but micromamba is not in PATH; install micromamba, or set KUBERNETES_SOURCE=release"
+		die "${conda_pins##*/} comes from conda-forge, but micromamba is not in PATH; install micromamba, or set KUBERNETES_SOURCE=release"
 	mapfile -t specs < <(awk '!/^#/ { print $1 }' "$conda_pins")
 	say "installing from conda-forge: ${specs[*]}"
 	# The only dependency, libgcc, is unused: the binaries need at most glibc.
