@@ -34,6 +34,7 @@ mod node_api;
 mod output;
 mod pod_security;
 mod pools;
+mod properties;
 mod released;
 mod render;
 mod restarts;
