@@ -13,6 +13,7 @@ use crate::kube::root_cause;
 use crate::{atomic, route};
 use model::digest::hex;
 use model::text::hidden::shown;
+use model::text::url::without_credentials;
 
 /// The start of a URL for [`download`] whose remainder is the path of a local file.
 pub const FILE_SCHEME: &str = "file://";
@@ -114,13 +115,6 @@ fn unreadable(url: &str, error: &dyn std::fmt::Display) -> StepError {
         format!("cannot download {}: {}", without_credentials(url), shown(&error.to_string())),
         "check that this host can reach the server and trusts its TLS certificate",
     )
-}
-
-/// Removes the user name and the password from a URL.
-pub fn without_credentials(url: &str) -> String {
-    let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
-    let authority = rest.split('/').next().unwrap_or_default();
-    format!("{scheme}://{}", &rest[authority.rfind('@').map_or(0, |at| at + 1)..])
 }
 
 pub(crate) fn fits(url: &str, bytes: u64, room: u64) -> Result<(), StepError> {

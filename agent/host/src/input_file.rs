@@ -41,9 +41,10 @@ pub fn read_text_within(path: &Path, max_bytes: u64) -> io::Result<String> {
 /// Decodes a file's content as UTF-8. The error says where the content is invalid.
 pub fn text(bytes: Vec<u8>) -> io::Result<String> {
     String::from_utf8(bytes).map_err(|error| {
-        let message = match model::text::syntax::utf16_error(error.as_bytes()) {
-            Some(utf16) => utf16.cause,
-            None => {
+        let message = match error.as_bytes() {
+            // `>` in Windows PowerShell writes such a file.
+            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => "the file is encoded as UTF-16".into(),
+            _ => {
                 let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
                 let line = valid.split(|byte| *byte == b'\n').count();
                 format!("the file is not UTF-8 text: line {line} has an invalid byte")

@@ -10,8 +10,8 @@ use serde::Serialize;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
+use super::hidden::BYTE_ORDER_MARK;
 use super::hidden::short;
-use super::syntax::BYTE_ORDER_MARK;
 
 /// One mistake (or one warning) in a file, with what to do about it.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 pub use crate::text::findings::{Findings, Problem, ProblemRecord, Reason, Report, Severity, Source};
-use crate::text::hidden::hidden_in;
+use crate::text::hidden::{BYTE_ORDER_MARK, hidden_in};
 use crate::text::{suggest, syntax};
 
 /// Parses `source` and calls `read` with its root. If there are syntax errors, only these are reported, because the
@@ -24,18 +24,18 @@ pub fn read<T>(
     read: impl FnOnce(&mut Section<'_, '_>) -> Option<T>,
 ) -> Result<(T, Report), Report> {
     let text = source.text.clone();
-    if text.trim_start_matches(syntax::BYTE_ORDER_MARK).trim().is_empty() {
+    if text.trim_start_matches(BYTE_ORDER_MARK).trim().is_empty() {
         let findings = Findings::default();
         findings.error("", "the file is empty", "recreate the file with `kindling new` or `kindling render`");
         return Err(findings.into_report(source));
     }
-    let Ok(table) = DeTable::parse(&text) else {
-        let findings = Findings::default();
-        for error in syntax::errors(&text) {
-            let message = format!("not valid TOML: {}", error.cause);
-            findings.structural(Reason::SyntaxError, "", error.span, &message, &error.remedy);
+    let table = match DeTable::parse(&text) {
+        Ok(table) => table,
+        Err(first) => {
+            let findings = Findings::default();
+            syntax::report(&text, first, &findings);
+            return Err(findings.into_report(source));
         }
-        return Err(findings.into_report(source));
     };
     let findings = Findings::of(table.get_ref());
     check_keys(table.get_ref(), &findings);

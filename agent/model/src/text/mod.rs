@@ -9,7 +9,7 @@ pub mod input;
 pub mod output;
 pub mod shell;
 pub mod suggest;
-pub mod syntax;
+mod syntax;
 mod table;
 pub mod url;
 pub mod yaml;

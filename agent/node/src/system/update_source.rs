@@ -4,11 +4,11 @@ use serde::{Deserialize, Serialize};
 
 use super::config::{read_json, write_json};
 use host::Host;
-use host::download::without_credentials;
 use host::error::StepError;
 use model::config::FirstVersion;
 use model::paths::UPDATE_SOURCE;
 use model::role::types::Secret;
+use model::text::url::{Url, without_credentials};
 
 #[derive(Serialize, Deserialize)]
 struct Stored {
@@ -23,5 +23,7 @@ pub fn save(host: &dyn Host, url: Secret) -> Result<(), StepError> {
 /// Returns `url` with the user name and the password that the workstation has sent for it, if any.
 pub fn with_credentials(host: &dyn Host, url: &str) -> Result<Secret, StepError> {
     let stored = read_json::<Stored>(host, UPDATE_SOURCE)?.map(|it| it.url);
-    Ok(stored.filter(|it| without_credentials(it.expose()) == url).unwrap_or_else(|| Secret::new(url)))
+    let is_same =
+        |it: &Secret| Url::parse(url).is_ok_and(|url| without_credentials(it.expose()) == url.as_str());
+    Ok(stored.filter(is_same).unwrap_or_else(|| Secret::new(url)))
 }

@@ -18,12 +18,13 @@ use crate::client::connector;
 use crate::client::node_api::Fleet;
 use crate::console::{self, Console};
 use host::api::objects::Node;
-use host::download::{FILE_SCHEME, without_credentials};
+use host::download::FILE_SCHEME;
 use host::error::StepError;
 use model::node_api::call::Call;
 use model::paths::UPLOADED_UPDATE;
 use model::role::types::Secret;
 use model::text::output::short_list;
+use model::text::url::without_credentials;
 
 pub struct Delivery {
     /// The client of the node API, or why there is none.
@@ -125,7 +126,7 @@ impl Delivery {
     ///
     /// The returned URL keeps its credentials only if a node cannot receive them in another way.
     fn send_password(&self, url: &str, live: &[Node]) -> String {
-        let public = without_credentials(url);
+        let public = without_credentials(url).trim_end_matches('/').to_owned();
         if public == url {
             return public;
         }

@@ -17,6 +17,7 @@ use model::digest::sha256;
 use model::role::types::KubernetesVersion;
 use model::text::hidden::shown;
 use model::text::output::short_list;
+use model::text::url::{Url, has_credentials, without_credentials};
 use model::update::{ARCHIVE_LIST_SUFFIX, ArchiveList, Offer};
 
 const SUMS: &str = "SHA256SUMS";
@@ -52,7 +53,7 @@ pub enum ImageLocation {
 impl ImageLocation {
     /// Whether the location is a URL with a user name or password.
     pub fn has_credentials(&self) -> bool {
-        matches!(self, Self::Url(url) if url.split('/').nth(2).is_some_and(|authority| authority.contains('@')))
+        matches!(self, Self::Url(url) if has_credentials(url))
     }
 }
 
@@ -61,7 +62,7 @@ impl ImageLocation {
 ///
 /// If `sums` is given, the SHA-256 of that file must equal `sums`.
 pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
-    let is_url = source.contains("://");
+    let (is_url, public) = (source.contains("://"), without_credentials(source));
     if let Ok(kubernetes) = kubernetes_of(source)
         && source.contains('-')
         && !source.contains('/')
@@ -72,7 +73,7 @@ pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
     }
     if source.to_ascii_lowercase().starts_with("http://") && sums.is_none() {
         return Err(StepError::permanent(
-            format!("cannot verify {source}: plain HTTP does not authenticate the server"),
+            format!("cannot verify {public}: plain HTTP does not authenticate the server"),
             "if the server supports HTTPS, use an https:// URL. Otherwise, run `sha256sum update/SHA256SUMS` on the host that baked the image, then pass the digest with --sums",
         ));
     }
@@ -90,27 +91,29 @@ pub fn inspect(source: &str, sums: Option<&str>) -> Result<Image, StepError> {
     let found = sha256(list.as_bytes());
     if let Some(expected) = sums.filter(|expected| !expected.eq_ignore_ascii_case(&found)) {
         return Err(StepError::permanent(
-            format!("{source}: checksum mismatch: the SHA-256 of {SUMS} is {found}, expected {expected}"),
+            format!("{public}: checksum mismatch: the SHA-256 of {SUMS} is {found}, expected {expected}"),
             "check that the source is the `update` directory of the image that you baked",
         ));
     }
     let entries = list.lines().filter_map(|line| line.split_once("  "));
     let version = entries.clone().find_map(|(_, name)| version(name)).ok_or_else(|| {
         StepError::permanent(
-            format!("{source} contains no kindling_VERSION.efi file"),
+            format!("{public} contains no kindling_VERSION.efi file"),
             "pass the path or URL of the `update` directory that `kindling image build --update` wrote",
         )
     })?;
     let kubernetes = kubernetes_of(&version).map_err(|error| {
         StepError::permanent(
             format!(
-                "{source}: the image version {version} does not start with a Kubernetes version: {error}"
+                "{public}: the image version {version} does not start with a Kubernetes version: {error}"
             ),
             "pass the `update` directory that `kindling image build --update` wrote, with its file names unchanged",
         )
     })?;
     let location = if is_url {
-        ImageLocation::Url(source.trim_end_matches('/').to_owned())
+        // An agent of release 0.5.0 finds its password only by the normal form, which the plan has.
+        let url = Url::parse(source).map_or_else(|_| source.to_owned(), String::from);
+        ImageLocation::Url(url.trim_end_matches('/').to_owned())
     } else {
         let path = std::fs::canonicalize(source)
             .map_err(|error| StepError::file("open", Path::new(source), &error))?;

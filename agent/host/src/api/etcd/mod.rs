@@ -66,7 +66,7 @@ impl Member {
 
     /// The address in its peer URL.
     pub fn address(&self) -> Option<Ipv4Addr> {
-        self.peer_urls.first()?.strip_prefix("https://")?.split(':').next()?.parse().ok()
+        model::text::url::Url::parse(self.peer_urls.first()?).ok()?.host_str()?.parse().ok()
     }
 }
 

@@ -3,7 +3,10 @@
 use std::fmt;
 use std::str::FromStr;
 
+use url::{Position, Url};
+
 use super::{HostOrAddress, InvalidValue, string_type};
+use crate::text::url::has_credentials;
 
 /// How log messages are sent to the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,13 +32,13 @@ impl FromStr for SyslogUrl {
     type Err = InvalidValue;
     fn from_str(text: &str) -> Result<Self, InvalidValue> {
         let parse = || {
-            let (scheme, server) = text.split_once("://")?;
-            let (transport, _, default_port) = TRANSPORTS.into_iter().find(|(_, name, _)| *name == scheme)?;
-            let (host, port) = match server.split_once(':') {
-                Some((host, port)) => (host, port.parse().ok().filter(|port| *port > 0)?),
-                None => (server, default_port),
-            };
-            Some(Self { transport, host: host.parse().ok()?, port })
+            let url = Url::parse(text)
+                .ok()
+                .filter(|it| it[Position::BeforePath..].is_empty() && !has_credentials(text))?;
+            let (transport, _, default_port) =
+                TRANSPORTS.into_iter().find(|(_, name, _)| *name == url.scheme())?;
+            let port = Some(url.port().unwrap_or(default_port)).filter(|port| *port > 0)?;
+            Some(Self { transport, host: url.host_str()?.parse().ok()?, port })
         };
         parse().ok_or_else(|| {
             InvalidValue::new(

@@ -272,10 +272,10 @@ fn read_hosts(mut s: Section<'_, '_>) -> BTreeMap<String, String> {
     let mut hosts = BTreeMap::new();
     for host in s.keys() {
         let Some(uri) = name(&mut s, &host, REMEDY) else { continue };
-        let authority = uri.split_once("://").and_then(|(_, rest)| rest.split('/').next());
-        if !uri.starts_with("qemu") || authority.is_none() {
+        let parsed = model::text::url::Url::parse(&uri).ok().filter(|it| it.has_authority());
+        if !uri.starts_with("qemu") || parsed.is_none() {
             s.error(&host, "the value is not a URI of libvirt's QEMU driver", REMEDY);
-        } else if authority.and_then(|it| it.rsplit_once('@')).is_some_and(|(user, _)| user.contains(':')) {
+        } else if parsed.is_some_and(|it| it.password().is_some()) {
             s.error(&host, "the URI contains a password, which the process list would show", REMEDY);
         }
         hosts.insert(host, uri);
