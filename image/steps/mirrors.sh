@@ -30,11 +30,7 @@ OTHERS='docker|yarnpkg|virtualbox|launchpad|microsoft|//old-releases\.|//archive
 # The repository chosen for each NAME by `find_archive`.
 declare -A HOST_ARCHIVES=()
 
-host_sources() { # NAME
-    local list='' parts=''
-    eval "$(apt-config shell list Dir::Etc::sourcelist/f parts Dir::Etc::sourceparts/d 2>/dev/null || true)"
-    "$IMAGE/steps/apt-sources" "$1" "$list" "$parts" || true
-}
+host_sources() { "$IMAGE/steps/apt-sources" "$1" || true; } # NAME
 
 # Chooses the repository NAME: the first of the host's apt sources that belongs to the distribution, otherwise mkosi's default.
 # Probes each source once and logs why it is skipped. OPTION is the remedy if there is no repository at all.

@@ -7,7 +7,7 @@ prepare_rehearsal() {
     local cache mirror port tools deadline=$((SECONDS + 300))
     cache=$(realpath -m "${KINDLING_CACHE:-.cache}")
     need_packages gpg1:gnupg1
-    mirror=${DEBIAN_MIRROR:-$(image/steps/apt-sources debian /etc/apt/sources.list /etc/apt/sources.list.d | sed -n 1p)}
+    mirror=${DEBIAN_MIRROR:-$(image/steps/apt-sources debian | sed -n 1p)}
     [[ -n $mirror ]] || { echo "the Ubuntu rehearsal needs Debian's repository: set DEBIAN_MIRROR=" >&2 && exit 1; }
     compgen -G "$cache/image/tools-*" >/dev/null || TEST_DISTRO=debian TREE_ONLY=1 UPDATE='' tools/test-image --named >&2
 
