@@ -69,6 +69,12 @@ within() { # WHAT SECONDS COMMAND...
 }
 too_late() { ((SECONDS >= end)); }
 
+# Succeeds if the command succeeds, and no line of its output matches. `test -z "$(COMMAND)"` would pass if the command fails.
+output_lacks() { # REGEX COMMAND...
+    local output
+    output=$("${@:2}") && ! grep -E "$1" <<<"$output"
+}
+
 # A server on every node, see workload.yaml; what follows asks them.
 workload() {
     if [[ ${RUNTIME-} != crio ]]; then

@@ -91,7 +91,7 @@ disaster() {
     inside master1 kindling restore --yes "$snapshot"
     control_planes=(master1) members=(master1) nodes=(master1 node1 node2)
     eventually "etcd has no alarm" 1 has_no_alarm master1
-    eventually "the old key is gone again" 1 test -z "$(inside master1 grep old "$ENCRYPTION_CONFIG")"
+    eventually "the old key is gone again" 1 output_lacks old inside master1 cat "$ENCRYPTION_CONFIG"
     inside master1 pkill -KILL kube-apiserver
     within "an API server with only the new key reads the restored Secret" 180 secret_is_readable
     within "the late worker has rebooted into its new pod CIDR" 400 uses_its_pod_cidr node2

@@ -17,7 +17,7 @@ annotate_as_flannel() { # NODE KEY VALUE
             -d "$(jq -nc --arg key "$2" --arg value "$3" '{metadata: {annotations: {($key): $value}}}')"
 }
 flannel_is_denied() { ! annotate_as_flannel "$@" >"$work/refused" && grep kindling-node-metadata "$work/refused"; }
-has_no_task() { [[ -z $(kubectl get node "$1" -o 'jsonpath={.metadata.annotations.kindling/turn}') ]]; }
+has_no_task() { output_lacks . kubectl get node "$1" -o 'jsonpath={.metadata.annotations.kindling/turn}'; }
 
 # Prints TASK with the administrator's signature. The coordinator removes an edited task that still has its original signature.
 sign_task() { # NODE TASK

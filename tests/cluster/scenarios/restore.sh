@@ -63,7 +63,7 @@ copies() {
     eventually "it says that nothing is mounted there" 1 grep 'is on the same file system as /var' "$work/refused"
     inside master1 mount -t tmpfs -o size=64K backup "$backup"
     inside master1 systemctl start kindling-snapshot && fail "copied where there is no room"
-    eventually "half a copy does not stay" 1 test -z "$(inside master1 find "$backup" -type f)"
+    eventually "half a copy does not stay" 1 output_lacks . inside master1 find "$backup" -type f
     inside master1 mount -o remount,size=100M "$backup"
     eventually "the timer's service copies it later" 1 inside master1 sh -ec "systemctl start kindling-snapshot; ls $backup/*/master1/*/record.json"
     inside master1 sh -ec 'for n in 1 2; do sleep 1; kindling snapshot now; done'

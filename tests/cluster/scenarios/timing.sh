@@ -36,7 +36,7 @@ time_image_upgrade() {
     timed image_upgrade upgrade "$(realpath "$UPDATE_FROM")" --yes
     is_upgraded
     for node in "${nodes[@]}"; do
-        eventually "$node has downloaded no container image" 1 test -z "$(inside "$node" journalctl -qu kindling-upgrade --grep 'importing |using the bundle')"
+        eventually "$node has downloaded no container image" 1 output_lacks 'importing |using the bundle' inside "$node" journalctl -qu kindling-upgrade
     done
 }
 

@@ -64,7 +64,7 @@ damaged_update() {
     ends_with 0 'dry run' "$work/damaged" --dry-run
 }
 stored_plan() { kubectl -n kube-system get configmap kindling-upgrade --ignore-not-found -o 'jsonpath={.data.plan}'; }
-nothing_staged() { [[ -z $(inside "$1" find /var/lib/kindling/{fetched,update,slot} /boot/roots -type f 2>/dev/null) ]]; }
+nothing_staged() { output_lacks '^/var/lib/kindling/(fetched|update|slot)(/|$)|^/boot/roots/' inside "$1" find /var/lib/kindling /boot -type f; }
 
 disk_too_small() {
     small_var master1 1G

@@ -69,7 +69,7 @@ failed_worker() {
     cat "$work/upgrade"
     eventually "every node runs the new image, despite the broken DaemonSet" 1 images_are "$(<"$UPDATE_FROM/../version")"
     eventually "no node is cordoned" 1 all_take_pods
-    eventually "no probe pod is left" 1 test -z "$(kubectl -n kube-system get pods -l kindling/probe -o name)"
+    eventually "no probe pod is left" 1 output_lacks . kubectl -n kube-system get pods -l kindling/probe -o name
     eventually "the coordinator has recorded flannel's manifest" 1 kubectl -n kube-system get configmap kindling-addons
 }
 

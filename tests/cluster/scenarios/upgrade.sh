@@ -6,13 +6,15 @@
 # Scenario: The cluster is upgraded while clients write. The worker loses power after staging the image.
 upgrade() {
     # It waits for its turn with the image in its other slot, and must still have it after a power cut.
+    rm -f "$work/power-was-cut"
     (
-        for _ in {1..600}; do
-            ! grep -q 'node1: image staged' "$work/upgrade" 2>/dev/null || break
+        for _ in {1..1800}; do
+            if grep -q 'node1: image staged' "$work/upgrade" 2>/dev/null; then
+                power off node1 && power on node1 && touch "$work/power-was-cut"
+                break
+            fi
             sleep 1
         done
-        power off node1
-        power on node1
     ) >/dev/null &
     local recorder minimum
     minimum=$(required_etcd_patch)
@@ -21,6 +23,7 @@ upgrade() {
         recorder=$!
     fi
     upgrade_under_clients
+    eventually "the worker lost power after it had staged the image" 1 test -e "$work/power-was-cut"
     [[ -n ${RELEASE-} ]] || eventually "kubeadm has restarted no component" 1 kubeadm_restarted_nothing
     [[ -n $minimum ]] || return 0
     kill "$recorder"
@@ -427,7 +430,7 @@ images_are() { # VERSION
     done
 }
 cordoned() { kubectl get nodes -o jsonpath='{.items[?(@.spec.unschedulable)].metadata.name}'; }
-all_take_pods() { [[ -z $(cordoned | tee /dev/stderr) ]]; }
+all_take_pods() { output_lacks . cordoned; }
 
 # `kindling upgrade` ends with this code, and says this.
 ends_with() { # CODE PATTERN ARGUMENT...
