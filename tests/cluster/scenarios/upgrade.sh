@@ -25,12 +25,12 @@ upgrade() {
     upgrade_under_clients
     eventually "the worker lost power after it had staged the image" 1 test -e "$work/power-was-cut"
     [[ -n ${RELEASE-} ]] || eventually "kubeadm has restarted no component" 1 kubeadm_restarted_nothing
+    [[ -n ${RELEASE-} ]] || ((${#control_planes[@]} > 1)) ||
+        eventually "the API was down only for the reboot, and for any etcd patch release" 1 outages_at_most $((${#minimum} ? 2 : 1))
     [[ -n $minimum ]] || return 0
     kill "$recorder"
     cat "$work/etcd-versions"
     eventually "every etcd member ran $minimum or later before any ran the next minor version" 1 etcd_was_patched_first "$minimum"
-    [[ -n ${RELEASE-} ]] || ((${#control_planes[@]} > 1)) ||
-        eventually "the API was down only for etcd's patch release and for the reboot" 1 outages_at_most 2
 }
 
 # An outage is a gap of five seconds or more between two responses.
