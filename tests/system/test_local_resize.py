@@ -48,7 +48,8 @@ def test_cluster_grows_and_shrinks_and_the_data_disk_stays(cluster):
     kindling.edit(WORKER, "")
     assert "w2 is running" in refusal()
     kindling.edit("[nodes]\n", f"[nodes]\n{WORKER}")
-    kindling("node", "remove", "w2", "--yes")
+    for _ in range(2):
+        kindling("node", "remove", "w2", "--yes")
     kindling.cluster_file.write_text(original)
     shutil.rmtree(seed)
     cluster.up()

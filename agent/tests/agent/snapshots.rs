@@ -86,6 +86,13 @@ fn as_many_are_kept_as_the_operator_wants_and_only_root_reads_them() {
 }
 
 #[test]
+fn two_snapshots_within_a_second_are_both_kept() {
+    let host = control_plane();
+    let taken = [(); 2].map(|()| take_after(&host, 3, Duration::ZERO).unwrap());
+    assert_eq!(all(&host).unwrap(), taken);
+}
+
+#[test]
 fn burst_of_snapshots_does_not_displace_the_periodic_ones() {
     let host = control_plane();
     let periodic: Vec<Snapshot> = (0..3).map(|_| take(&host, 3).unwrap()).collect();

@@ -63,6 +63,8 @@ struct Script {
     outcomes: BTreeMap<String, Outcome>,
     /// Whether a node reboots into a configuration change before it has reported the operation's result.
     reboots_at_once: bool,
+    /// The nodes that become unreachable shortly after their first status request since a shutdown, with their addresses.
+    powering_off: BTreeMap<String, std::net::Ipv4Addr>,
     trial: Option<Trial>,
     /// What every node logs.
     log: Vec<String>,
@@ -94,6 +96,12 @@ impl Backend for SimulatedNode {
         let mut script = self.1.lock().unwrap();
         Ok(Reply::Json(match call {
             Call::Get(View::Status) => {
+                if script.performed.contains(&format!("{} shutdown", self.0))
+                    && let Some(address) = script.powering_off.remove(&self.0)
+                {
+                    let line = format!("sleep 0.5; ip route add unreachable {address} table local");
+                    std::thread::spawn(move || Command::new("sh").args(["-c", &line]).status());
+                }
                 let mut status = NodeStatus {
                     agent: Some(State::Done),
                     joined: true,

@@ -51,7 +51,10 @@ fn no_selected_node_is_changed_until_the_volume_is_abandoned() {
     site.expect("node remove node2 --dry-run --abandon-volumes", 0, "abandoning PersistentVolume pv-1");
     assert!(site.take_performed().is_empty());
 
+    site.script.lock().unwrap().powering_off =
+        ["node1", "node2"].map(|it| (it.into(), site.address(it).0)).into();
     site.expect("node remove node1 --yes", 0, "delete the VM");
+    site.expect("node disk node1", 1, "not responding");
     assert!(site.take_performed().contains(&"node1 reset".into()));
     site.expect("node remove node2 --yes --abandon-volumes", 0, "abandoning PersistentVolume pv-1");
     assert!(site.take_performed().contains(&"node2 reset".into()));
@@ -109,6 +112,7 @@ fn removal_needs_no_hypervisor_unless_it_must_delete_data() {
         (output.status.code(), String::from_utf8(output.stderr).unwrap())
     };
     assert_eq!((remove(" --delete-data").0, site.take_performed()), (Some(78), Vec::new()));
+    site.script.lock().unwrap().powering_off.insert("node1".into(), site.address("node1").0);
     let (code, errors) = remove("");
     assert!(code == Some(0) && errors.contains("the VMs will not be deleted"), "{errors}");
     assert!(site.take_performed().contains(&"node1 reset".into()));

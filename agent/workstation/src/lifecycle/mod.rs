@@ -10,10 +10,13 @@ pub mod volumes;
 
 use std::time::Duration;
 
+use serde::de::IgnoredAny;
+
 use crate::client::node_api::results::successes;
 use crate::client::node_api::{Cause, Fleet, NodeError, Runner, etcd, reports};
 use crate::health::done::Expectation;
 use crate::project::cluster_file::Node;
+use host::poll::Poller;
 use model::node_api::call::View;
 use model::node_api::operation::{Operation, SERVICES};
 use model::node_api::views::{Fault, FaultKind, NodeStatus};
@@ -186,9 +189,31 @@ pub fn reset(runner: &Runner<'_>, node: &Node, drain: &Drain, force: bool) -> Re
 pub fn remove(runner: &Runner<'_>, node: &Node, drain: &Drain) -> Result<(), NodeError> {
     reset(runner, node, drain, false)?;
     runner.run(node, Operation::Shutdown { force: true })?;
+    wait_until_off(runner, node, REPAIR_TIMEOUT)?;
     if !runner.dry_run {
         runner.report(node, AFTER_REMOVAL);
     }
+    Ok(())
+}
+
+fn wait_until_off(runner: &Runner<'_>, node: &Node, timeout: Duration) -> Result<(), NodeError> {
+    if runner.dry_run {
+        return Ok(());
+    }
+    let poller = Poller::new(timeout, Duration::from_secs(2));
+    loop {
+        match runner.fleet.get::<IgnoredAny>(node, View::Status) {
+            Err(error) if error.is_unreachable() => break,
+            Err(error) if error.reason == Cause::Denied => return Err(error),
+            _ if poller.again() => {}
+            result => {
+                let cause = format!("the node is still running after {} s", timeout.as_secs());
+                let error = NodeError::failed(node, cause, "run `kindling node status NODE`");
+                return Err(result.err().unwrap_or(error));
+            }
+        }
+    }
+    runner.report(node, "powering off");
     Ok(())
 }
 

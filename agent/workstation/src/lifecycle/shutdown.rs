@@ -1,50 +1,22 @@
 //! Powers off some nodes, or the whole cluster.
 
-use std::time::Duration;
-
-use serde::de::IgnoredAny;
-
-use super::Power;
+use super::{Power, wait_until_off};
 use crate::client::node_api::results::{PerNode, successes};
-use crate::client::node_api::{Cause, Fleet, NodeError, Runner, etcd, reports};
+use crate::client::node_api::{Fleet, NodeError, Runner, etcd, reports};
 use crate::project::cluster_file::Node;
-use host::poll::Poller;
-use model::node_api::call::View;
 use model::node_api::operation::Operation;
 use model::role::types::RoleName;
 
 /// Each role needs those after it until it is off.
 pub const ROLE_ORDER: [RoleName; 4] =
     [RoleName::Worker, RoleName::ControlPlane, RoleName::Etcd, RoleName::LoadBalancer];
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const INTERRUPTED: &str = "repeat the command with --force. To keep the cluster running instead, run `kindling node restart kubelet --role control-plane --role worker`";
 
 impl Power {
     pub fn shut_down(&self, runner: &Runner<'_>, node: &Node) -> Result<(), NodeError> {
         self.check_redundancy(runner.fleet, node)?;
         self.drain.drain_and_run(runner, node, Operation::Shutdown { force: self.force })?;
-        self.wait_until_off(runner, node)
-    }
-
-    fn wait_until_off(&self, runner: &Runner<'_>, node: &Node) -> Result<(), NodeError> {
-        if runner.dry_run {
-            return Ok(());
-        }
-        let poller = Poller::new(self.timeout, POLL_INTERVAL);
-        loop {
-            match runner.fleet.get::<IgnoredAny>(node, View::Status) {
-                Err(error) if error.is_unreachable() => break,
-                Err(error) if error.reason == Cause::Denied => return Err(error),
-                _ if poller.again() => {}
-                result => {
-                    let cause = format!("the node is still running after {} s", self.timeout.as_secs());
-                    let error = NodeError::failed(node, cause, "run `kindling node status NODE`");
-                    return Err(result.err().unwrap_or(error));
-                }
-            }
-        }
-        runner.report(node, "powering off");
-        Ok(())
+        wait_until_off(runner, node, self.timeout)
     }
 
     /// Fails if the cluster can lose each of the `selected` nodes, but not all of them.
@@ -113,7 +85,7 @@ impl Power {
         let power_off = |node: &Node| {
             runner
                 .run(node, Operation::Shutdown { force: true })
-                .and_then(|()| self.wait_until_off(runner, node))
+                .and_then(|()| wait_until_off(runner, node, self.timeout))
         };
         let of_role = |role| Vec::from_iter(nodes.iter().copied().filter(|node| node.role == role));
         Ok(ROLE_ORDER.into_iter().flat_map(|role| fleet.each(&of_role(role), power_off)).collect())

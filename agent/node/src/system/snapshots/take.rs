@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::Duration;
 
 use time::OffsetDateTime;
 
@@ -69,6 +70,10 @@ impl Snapshotter<'_> {
         let member = Member::local(host, self.spec)?;
         let status = member.status(host)?;
         self.free_disk_space(status.bytes)?;
+        // A snapshot's name is its time in seconds.
+        if all(host)?.iter().any(|it| it.record.taken.0 == date(host)) {
+            host.sleep(Duration::from_secs(1));
+        }
         let snapshot =
             self.store(status.version, &|data| Ok(host.run(&member.save(data)).map(|_| date(host))?))?;
         for expired in retention::expired(&all(host)?, &self.spec.snapshots) {
