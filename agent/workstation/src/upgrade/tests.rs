@@ -298,17 +298,17 @@ fn described(count: usize, workers: Workers) -> String {
 #[test]
 fn plan_estimates_its_rounds_and_suggests_a_share_only_to_a_large_cluster() {
     let small = described(2, Workers::Count(1));
-    assert!(small.ends_with("about 7 minutes, on fast nodes with quick drains"), "{small}");
+    assert!(small.ends_with("about 8 minutes, on fast nodes with quick drains"), "{small}");
     assert!(small.contains("whichever coordinates the upgrade last: cp0, cp1, cp2"), "{small}");
     let large = described(100, Workers::Count(1));
     assert!(
-        large.contains("about 75 minutes") && large.contains("with --workers 10%: about 16 minutes"),
+        large.contains("about 93 minutes") && large.contains("with --workers 10%: about 19 minutes"),
         "{large}"
     );
     let ramped = described(100, Workers::Percent(10));
     assert!(
         ramped.contains("up to 10 at a time")
-            && ramped.ends_with("about 16 minutes, on fast nodes with quick drains"),
+            && ramped.ends_with("about 19 minutes, on fast nodes with quick drains"),
         "{ramped}"
     );
 }

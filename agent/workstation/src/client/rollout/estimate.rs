@@ -23,12 +23,12 @@ const SHORTEST_ROUND: Duration = Duration::from_secs(4);
 /// These times approximate one run of `make bench WHAT=upgrade` on a fast two-core machine.
 fn typical_seconds(round: Round) -> u64 {
     match round {
-        Round::Download | Round::DownloadOnWorkers => 15,
-        Round::LoadBalancer | Round::ExternalEtcd => 9,
-        Round::EtcdPatch => 26,
+        Round::Download | Round::DownloadOnWorkers => 22,
+        Round::LoadBalancer | Round::ExternalEtcd => 16,
+        Round::EtcdPatch => 19,
         Round::Kubeadm => 9,
-        Round::ControlPlane => 45,
-        Round::Workers => 41,
+        Round::ControlPlane => 56,
+        Round::Workers => 51,
     }
 }
 
@@ -129,12 +129,12 @@ mod tests {
         };
         let mut watch = Stopwatch::new(Durations::default());
         for (planes, worked, expected) in [
-            (3, 0, 3 * 45 + 2 * 41),
+            (3, 0, 3 * 56 + 2 * 51),
             // The first round began before the watch.
-            (2, 5, 2 * 45 + 2 * 41),
-            (2, 26, 2 * 45 + 2 * 41 - 26),
-            (2, 54, 45 + 2 * 41),
-            (1, 10, 90 + 2 * 82),
+            (2, 5, 2 * 56 + 2 * 51),
+            (2, 26, 2 * 56 + 2 * 51 - 26),
+            (2, 76, 56 + 2 * 51),
+            (1, 10, 112 + 2 * 102),
         ] {
             watch.update(left(planes, 2), Duration::from_secs(worked));
             assert_eq!(watch.time_left().as_secs(), expected);
@@ -142,7 +142,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join(".kindling/a.durations.json");
         watch.durations.write(&path);
-        assert_eq!(Durations::read(Some(&path)).total(&left(3, 0)).as_secs(), 3 * 90);
+        assert_eq!(Durations::read(Some(&path)).total(&left(3, 0)).as_secs(), 3 * 112);
     }
 
     #[test]
@@ -160,7 +160,7 @@ mod tests {
         let durations: Durations = serde_json::from_str(stored).expect("version 1");
         assert_eq!(
             durations.total(&[(Round::Kubeadm, 2), (Round::Workers, 1)].into()).as_secs(),
-            2 * 168 + 41 * (92 + 168) / (15 + 9)
+            2 * 168 + 51 * (92 + 168) / (22 + 9)
         );
     }
 }
