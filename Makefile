@@ -77,7 +77,7 @@ release-sign:
 release-publish:
 	tools/release publish
 
-# tests/suites.toml lists what the tiers and the e2e targets run.
+# tests/suites.toml lists what the tiers run.
 .PHONY: test
 test: ## Run the Rust tests, a bake and an HA cluster (root)
 	tests/run test
@@ -102,26 +102,6 @@ test-quick: ## Run lint and the Rust tests, including those in network namespace
 suite: test-image ## Run SUITES="NAME ..." from tests/SUITES.md (root)
 	tests/suite $(SUITES)
 
-.PHONY: e2e
-e2e: test-image ## Test a cluster in QEMU, booted from the baked disk: two VMs, or one without KVM
-	tests/suite --group $@
-
-.PHONY: e2e-ha
-e2e-ha: test-image ## Test three control plane nodes in QEMU, booted from the baked disk one at a time
-	tests/suite --group $@
-
-.PHONY: e2e-faults
-e2e-faults: test-image ## Test in QEMU that nodes report a full disk and a wrong clock, and become Ready after the fix
-	tests/suite --group $@
-
-.PHONY: e2e-upgrade
-e2e-upgrade: test-build ## Upgrade a cluster in QEMU to the next minor version, through two automatic rollbacks (root)
-	tests/suite --group $@
-
-.PHONY: e2e-released
-e2e-released: test-build ## Upgrade a cluster of the last release to the current image, and roll it back (root)
-	tests/suite --group $@
-
 .PHONY: conformance
 conformance: $(if $(filter qemu,$(DRIVER)),test-image,test-tree) ## Run the Kubernetes conformance suite on two workers; FOCUS=REGEX runs a subset, DRIVER=qemu uses VMs (root)
 	tests/conformance/run
@@ -129,38 +109,6 @@ conformance: $(if $(filter qemu,$(DRIVER)),test-image,test-tree) ## Run the Kube
 .PHONY: check-kvm
 check-kvm: ## Fail unless QEMU can use KVM
 	@. tests/lib/kvm.sh; kvm_works || { echo "KVM is not usable: /dev/kvm must be readable and writable, and the CPU needs vmx or svm" >&2; exit 1; }
-
-.PHONY: e2e-lifecycle
-e2e-lifecycle: test-tree ## Test power cuts during bootstrap, lost disks, rebuilt etcd nodes and the seeds of another cluster (root)
-	tests/suite --group $@
-
-.PHONY: e2e-apply
-e2e-apply: test-tree ## Test configuration changes, their automatic revert, added nodes and rolling reboots (root)
-	tests/suite --group $@
-
-.PHONY: e2e-security
-e2e-security: test-tree ## Test the hardened profile, key rotation, component files, manifests and kube-proxy's settings (root)
-	tests/suite --group $@
-
-.PHONY: e2e-networks
-e2e-networks: test-tree ## Test a dual-stack cluster with a second subnet and a DHCP worker (root)
-	tests/suite --group $@
-
-.PHONY: e2e-install
-e2e-install: package ## Install from git and from the package, then bake and boot without the checkout; test a Debian release (root)
-	tests/suite --group $@
-
-.PHONY: e2e-addons
-e2e-addons: test-build ## Compile the optional add-ons, and test each by its effect; network policies with a worker in QEMU (root)
-	tests/suite --group $@
-
-.PHONY: e2e-operator
-e2e-operator: test-tree ## Test the slow day-2 operations: libvirt, adding nodes, certificate renewal, etcd restore and upgrades (root)
-	tests/suite --group $@
-
-.PHONY: e2e-image
-e2e-image: test-image ## Test the disk in QEMU (dm-verity, day-2 operations, update, rollback, Secure Boot, Docker) and the bake (reproducibility, options, packages)
-	tests/suite --group $@
 
 .PHONY: matrix
 matrix: test-build ## Test each supported Kubernetes minor version in nspawn containers (power cut, control plane node loss, certificate renewal) and print a table (root)

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import shlex
 import shutil
 import signal
 import subprocess
@@ -14,6 +15,7 @@ from results import Case
 CLEANUP_SECONDS = 180
 POLL_SECONDS = 0.2
 LAST_LINE_BYTES = 1000
+CLEAR_LINE = "\r\x1b[K"
 # The tests' addresses may exist outside their network namespaces, so `kindling render` must not probe them by default.
 ENVIRONMENT = {"KINDLING_NO_ENDPOINT_CHECK": "1"}
 
@@ -34,6 +36,9 @@ class Execution:
         """Returns a result for each step. `cancelled` is an event that stops the suite."""
         steps = self.suite.steps()
         environment = os.environ | ENVIRONMENT | ({"RESULTS": str(self.progress.resolve())} if self.suite.scenarios else {})
+        environment["PYTEST_ADDOPTS"] = shlex.quote(f"--junitxml={self.log.with_suffix('.xml').resolve()}")
+        # tests/system names a cluster's directory after it, so that two suites can use the same topology at once.
+        environment["SUITE"] = self.suite.name if self.suite.parallel else ""
         command = ["bash", "-eo", "pipefail", "-c", self.suite.command_line()]
         with self.log.open("wb") as log:
             process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment, start_new_session=True)
@@ -68,7 +73,7 @@ class Execution:
             log.seek(max(0, self.log.stat().st_size - LAST_LINE_BYTES))
             line = log.read().decode(errors="replace").strip().rpartition("\n")[2]
         text = title + "".join(filter(str.isprintable, line))
-        print(f"\r\x1b[K{text[: shutil.get_terminal_size().columns - 1]}", end="", flush=True)
+        print(f"{CLEAR_LINE}{text[: shutil.get_terminal_size().columns - 1]}", end="", flush=True)
 
     def record(self, name, status, message=""):
         now = time.monotonic()

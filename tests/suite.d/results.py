@@ -1,5 +1,6 @@
 """Stores the result of a suite as JSON and as JUnit XML."""
 
+import functools
 import hashlib
 import json
 import os
@@ -47,6 +48,18 @@ def clean_commit():
     return subprocess.check_output(["git", "rev-parse", "--short=12", "HEAD"], text=True).strip()
 
 
+def binaries():
+    """Returns the SHA-256 of the binaries that KINDLING= and AGENT= select, as tests/run sets them."""
+    paths = {variable: Path(os.environ[variable]) for variable in ("KINDLING", "AGENT") if os.environ.get(variable)}
+    return {variable: file_digest(path, path.stat().st_mtime_ns) for variable, path in paths.items()}
+
+
+@functools.cache
+def file_digest(path, _modified):
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
+
+
 def read(directory, name):
     try:
         return json.loads((directory / f"{name}.json").read_text())
@@ -77,13 +90,16 @@ def store(directory, suite, source, cases):
         "status": status_of(cases),
         "source": source,
         "commit": clean_commit() if source else None,
+        "binaries": binaries(),
         "finished": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()),
         "command": suite.command_line(),
         "cases": [asdict(case) for case in cases],
     }
     (directory / f"{suite.name}.json").write_text(json.dumps(result, indent=2) + "\n")
     log = (directory / f"{suite.name}.log").read_text(errors="replace")
-    junit(suite, cases, log).write(directory / f"{suite.name}.xml", encoding="utf-8", xml_declaration=True)
+    # pytest writes its own file, with a case for each test.
+    if not (report := directory / f"{suite.name}.xml").exists():
+        junit(suite, cases, log).write(report, encoding="utf-8", xml_declaration=True)
 
 
 def junit(suite, cases, log):

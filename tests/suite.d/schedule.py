@@ -1,14 +1,15 @@
-"""Runs suites one at a time, and prints one line for each."""
+"""Runs the suites that need the whole host in order, then the others beside each other. Prints one line for each."""
 
 import signal
 import sys
 import threading
 import time
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import results
-from execution import Execution
+from execution import CLEAR_LINE, Execution
 from results import Case
 from table import Suite
 
@@ -29,9 +30,11 @@ class Schedule:
         self.source = results.source_digest()
         self.resumed = {suite.name for suite in suites if resume and results.has_passed(directory, suite, self.source)}
         self.cancelled = threading.Event()
+        # The titles of the running suites. A terminal shows the progress of the first.
+        self.running: list[str] = []
         self.statuses: dict[str, str] = {}
 
-    def run(self, elapsed: int) -> int:
+    def run(self, jobs: int, elapsed: int) -> int:
         """Returns the exit code. `elapsed` is the number of seconds that the total includes for earlier steps."""
         started = time.monotonic() - elapsed
         self.directory.mkdir(parents=True, exist_ok=True)
@@ -42,27 +45,39 @@ class Schedule:
             results.remove(self.directory, suite)
         if self.resumed:
             print(f"Resuming: {len(self.resumed)} of {len(self.suites)} suites have passed with the same source files.")
-        for number, suite in enumerate(due, 1):
-            if not self.cancelled.is_set():
-                self.run_suite(suite, f"[{number:{len(str(len(due)))}}/{len(due)}] {suite.name:26}")
+        alone = [suite for suite in due if not suite.parallel]
+        # The longest start first, so that the last ones end together.
+        shared = sorted((suite for suite in due if suite.parallel), key=lambda suite: -suite.expected_seconds)
+        width = len(str(len(due)))
+        titles = {suite.name: f"[{number:{width}}/{len(due)}] {suite.name:26}" for number, suite in enumerate(alone + shared, 1)}
+        for suites, workers in ((alone, 1), (shared, jobs)):
+            with ThreadPoolExecutor(workers) as pool:
+                list(pool.map(lambda suite: self.run_suite(suite, titles[suite.name]), suites))
         return self.summarize(time.monotonic() - started)
 
     def run_suite(self, suite: Suite, title: str) -> None:
+        if self.cancelled.is_set():
+            return
         execution = Execution(suite, self.directory)
-        is_terminal = sys.stdout.isatty()
+        has_progress_line = sys.stdout.isatty() and not self.verbose
+
+        def show_progress() -> None:
+            if self.verbose:
+                execution.print_new_output()
+            elif has_progress_line and self.running[0] == title:
+                execution.print_last_line(title)
+
         if self.verbose:
             print(f"{title}{suite.command_line()}", flush=True)
-            cases = execution.run(self.cancelled, execution.print_new_output)
-            print(title, end="")
-        else:
-            print(title, end="", flush=True)
-            cases = execution.run(self.cancelled, lambda: execution.print_last_line(title) if is_terminal else None)
-            print(f"\r\x1b[K{title}" if is_terminal else "", end="")
+        self.running.append(title)
+        cases = execution.run(self.cancelled, show_progress)
+        self.running.remove(title)
         # A file that is edited during the run may have been used by the suite.
         source = self.source if results.source_digest() == self.source else None
         results.store(self.directory, suite, source, cases)
         status = self.statuses[suite.name] = results.status_of(cases)
-        print(f"{status:8}{duration(sum(case.seconds for case in cases)):>12}  {self.reason(suite, cases)}".rstrip(), flush=True)
+        line = f"{title}{status:8}{duration(sum(case.seconds for case in cases)):>12}  {self.reason(suite, cases)}".rstrip()
+        print(f"{CLEAR_LINE if has_progress_line else ''}{line}\n", end="", flush=True)
         if status == "failed" and not self.keep_going:
             self.cancelled.set()
 

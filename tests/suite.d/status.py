@@ -78,6 +78,7 @@ class Status:
             raise Invalid(f"{directory} has a result for {', '.join(ran)}; to replace it, run the suite again")
         directory.mkdir(parents=True, exist_ok=True)
         for name in names:
+            results.remove(directory, self.suites[name])
             (directory / f"{name}.log").write_text(f"skipped: {reason}\n")
             results.store(directory, self.suites[name], results.source_digest(), [results.Case(name, "skipped", 0, reason)])
 
@@ -169,6 +170,7 @@ class Status:
 
 def entry_of(result: dict[str, Any]) -> dict[str, Any]:
     entry = {key: result[key] for key in ("status", "commit", "finished", "command")}
+    entry["binaries"] = {name: digest[:12] for name, digest in result["binaries"].items()}
     entry["seconds"] = round(sum(case["seconds"] for case in result["cases"]))
     if case := next((case for case in result["cases"] if case["status"] != "passed"), None):
         entry["reason"] = case["message"] if case["status"] == "skipped" else f"{case['name']}: {case['message']}"

@@ -11,6 +11,8 @@ SOAK = "soak"
 TIERS = (*BUDGET_MINUTES, SOAK)
 # Only `make bench` runs these.
 BENCH = "bench"
+# This many suites with `parallel` run at once.
+JOBS = 2
 CLUSTER_COMMAND = "tests/cluster/ha"
 
 
@@ -30,7 +32,7 @@ class Suite:
     scenarios: dict = field(default_factory=dict)
     env: dict = field(default_factory=dict)
     groups: list = field(default_factory=list)
-    replaces: list = field(default_factory=list)
+    parallel: bool = False
 
     def command_line(self):
         # Double quotes, so that a value may use the shell's substitutions.
@@ -79,17 +81,18 @@ def included_tiers(tier: str) -> tuple[str, ...]:
 
 
 def expected_minutes(suites: list[Suite]) -> int:
-    return math.ceil(sum(suite.expected_seconds for suite in suites) / 60)
+    alone, shared = ([suite.expected_seconds for suite in suites if suite.parallel == parallel] for parallel in (False, True))
+    return math.ceil((sum(alone) + max([sum(shared) / JOBS, *shared])) / 60)
 
 
 def select(suites, names=(), tiers=(), group=None):
     """Returns the suites that match any of the arguments, or all if there is none, in the order of the table."""
-    if unknown := set(names) - {name for suite in suites for name in (suite.name, *suite.replaces)}:
+    if unknown := set(names) - {suite.name for suite in suites}:
         raise Invalid(f"unknown suite {', '.join(sorted(unknown))}; tests/suite --list prints the names")
     if group and not any(group in suite.groups for suite in suites):
         raise Invalid(f"no suite is in the group {group}")
 
     def matches(suite):
-        return {suite.name, *suite.replaces} & set(names) or group in suite.groups or suite.tier in tiers
+        return suite.name in names or group in suite.groups or suite.tier in tiers
 
     return [suite for suite in suites if matches(suite) or not (names or tiers or group)]

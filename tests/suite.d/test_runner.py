@@ -1,5 +1,6 @@
 """Runs tests/suite on tables of small shell commands."""
 
+import hashlib
 import json
 import signal
 import subprocess
@@ -134,12 +135,22 @@ class Runner(unittest.TestCase):
             self.assertEqual(self.lines(), ran.split())
             (self.work / "ran").unlink()
 
-    def test_former_names_still_select_suites(self):
-        self.add("merged", "echo merged >>ran", more="replaces = ['former']")
-        self.add("lint", "echo lint >>ran", "ci", "groups = ['test-quick']")
-        self.run_suites("former")
-        self.run_suites("--tier", "quick")
-        self.assertEqual(self.lines(), ["merged", "lint"])
+    def test_two_parallel_suites_run_at_once_after_the_others(self):
+        for name, other in (("first", "second"), ("second", "first")):
+            wait = f"timeout 30 sh -c \"until [ -e {other} ]; do sleep 0.1; done\""
+            self.add(name, f"touch $SUITE; {wait}; echo {name} >>ran", more="parallel = true", seconds=120)
+        self.add("third", "test -e ran; echo third >>ran", more="parallel = true", seconds=60)
+        self.add("alone", "test ! -e first -a ! -e second -a -z \"$SUITE\"; echo alone >>ran", seconds=60)
+        self.assertEqual(self.run_suites("--tier", "test").returncode, 0)
+        self.assertEqual((self.lines()[0], sorted(self.lines()[1:])), ("alone", ["first", "second", "third"]))
+        self.assertEqual(self.run_suites("--tier", "test", "--minutes").stdout, "4\n")
+
+    def test_result_names_the_binary(self):
+        self.add("only", "true")
+        self.command = ["env", "-u", "AGENT", f"KINDLING={self.work / 'scenarios'}", *self.command]
+        self.run_suites("only")
+        binaries = json.loads((self.work / "only.json").read_text())["binaries"]
+        self.assertEqual(binaries, {"KINDLING": hashlib.sha256(SCENARIOS.encode()).hexdigest()})
 
     def test_check_fails_if_a_tier_with_the_faster_ones_exceeds_its_budget(self):
         self.add("first", "true", seconds=600)
@@ -160,7 +171,7 @@ class Runner(unittest.TestCase):
         self.add("only", "ROWS=v1.0.0 true")
         self.write_page("`other`", "")
         errors = self.run_suites("--check").stderr
-        self.assertIn("no suite runs the scenario vip_failover", errors)
+        self.assertIn("no suite runs the scenario turn_back", errors)
         self.assertIn("tests/disk/update: no suite runs this test", errors)
         self.assertIn("no suite runs the matrix row lecture", errors)
         self.assertIn("unknown matrix row v1.0.0", errors)

@@ -299,7 +299,8 @@ fn released_make_targets_and_bake_options_exist() {
     let makefile = text(&root().join("Makefile"));
     let help = Command::new(root().join("image/bake")).arg("--help").output().unwrap().stdout;
     let help = String::from_utf8(help).unwrap();
-    for target in recorded_lines("make-targets.txt") {
+    // The user docs never showed the targets that selected a group of test suites.
+    for target in recorded_lines("make-targets.txt").iter().filter(|it| !it.starts_with("e2e")) {
         assert!(makefile.contains(&format!("\n{target}:")), "make {target}");
     }
     for option in recorded_lines("bake-options.txt") {
