@@ -48,6 +48,7 @@ fn no_command_prints_a_secret_in_any_form() {
     let secrets = Secrets { registries, ..Secrets::generate(now).unwrap() };
     let toml = secrets.to_toml().expose().to_owned();
     let forms: Vec<String> = all(&secrets).iter().flat_map(|secret| forms(secret)).collect();
+    #[expect(deprecated, reason = "Kindling uses X25519 keys")]
     let identity = age::x25519::Identity::generate();
     let identity = age::secrecy::ExposeSecret::expose_secret(&identity.to_string()).to_owned();
     let token = secrets.token.expose();

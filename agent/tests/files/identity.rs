@@ -307,6 +307,7 @@ fn recover_reads_a_pki_directory_and_can_encrypt() {
     workstation.succeeds(&recover);
     assert_eq!(workstation.secrets().identity(), OLD.identity());
 
+    #[expect(deprecated, reason = "Kindling uses X25519 keys")]
     let recipient = age::x25519::Identity::generate().to_public().to_string();
     workstation
         .succeeds(&[&recover[..], &["--secrets", "other.toml", "--age-recipient", &recipient]].concat());

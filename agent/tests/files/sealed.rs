@@ -16,6 +16,7 @@ struct Key {
 }
 
 fn key(scratch: &Scratch, name: &str) -> Key {
+    #[expect(deprecated, reason = "Kindling uses X25519 keys")]
     let identity = Identity::generate();
     let text = format!("# made for a test\n{}\n", identity.to_string().expose_secret());
     let file = scratch.write(name, &text);
@@ -137,6 +138,7 @@ fn what_is_missing_is_said() {
 fn a_binary_file_is_read_as_well() {
     let scratch = Scratch::new();
     let key = key(&scratch, "key");
+    #[expect(deprecated, reason = "Kindling uses X25519 keys")]
     let recipient: age::x25519::Recipient = key.recipient.parse().unwrap();
     let bytes = age::encrypt(&recipient, REAL.to_toml().expose().as_bytes()).unwrap();
     let path = scratch.path("secrets.toml.age");

@@ -72,8 +72,11 @@ pub fn put(to: &S3, name: &str, path: &Path) -> Result<(), StepError> {
             etags.push(store.send(bucket.upload_part(key, name, number, id), &next_part()?, "")?.etag);
         }
         let complete = || bucket.complete_multipart_upload(key, name, id, etags.iter().map(String::as_str));
+        let parts = complete().body().map_err(|error| {
+            StepError::transient(format!("cannot list the parts of the upload: {error}"), REMEDY)
+        })?;
         // S3 sends the status 200 before it assembles the parts, so only the end of the body shows success.
-        store.send(complete(), complete().body().as_bytes(), "</CompleteMultipartUploadResult>").map(drop)
+        store.send(complete(), parts.as_bytes(), "</CompleteMultipartUploadResult>").map(drop)
     };
     upload().inspect_err(|_| {
         // S3 charges for the parts of an unfinished upload.

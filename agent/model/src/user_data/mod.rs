@@ -11,7 +11,7 @@ use std::rc::Rc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use flate2::read::MultiGzDecoder;
-use mail_parser::{Encoding, MessageParser, MessagePart, MimeHeaders};
+use mail_parser::{DecodeProblems, Encoding, MessageParser, MessagePart, PartFlags};
 
 use crate::text::yaml::tree::{Node, Reader, TreeError};
 
@@ -111,8 +111,8 @@ impl UserData {
         let mut parts = Parts::default();
         if is_mime(&text) {
             let message = MessageParser::default().parse(text.as_bytes()).ok_or(UserDataError::Mime)?;
-            for part in message.parts.iter().filter(|part| !part.is_multipart()) {
-                parts.add(mime_part(part, &text)?)?;
+            for part in message.root().parts().filter(|part| !part.is_multipart()) {
+                parts.add(mime_part(&part)?)?;
             }
         } else {
             let kind = Kind::of_text(&text).unwrap_or(Kind::Unknown);
@@ -169,27 +169,29 @@ fn archive_part(entry: &Node, archive: &Part) -> Option<Part> {
     })
 }
 
-fn mime_part(part: &MessagePart<'_>, message: &str) -> Result<Part, UserDataError> {
+fn mime_part(part: &MessagePart<'_>) -> Result<Part, UserDataError> {
     let content_type = part
         .content_type()
         .map_or("text/plain".into(), |it| format!("{}/{}", it.ctype(), it.subtype().unwrap_or_default()));
-    if part.is_encoding_problem || content_type.starts_with("multipart/") {
+    let (body, problems) = part.decoded_checked();
+    let is_incomplete = [PartFlags::MISSING_DELIMITER, PartFlags::LIMIT_REACHED, PartFlags::HEADER_LIMIT]
+        .into_iter()
+        .any(|flag| part.flags().contains(flag));
+    let is_malformed = problems.contains(DecodeProblems::MALFORMED_TRANSFER_ENCODING);
+    if is_incomplete || is_malformed || content_type.starts_with("multipart/") {
         return Err(UserDataError::Mime);
     }
-    let is_gzipped = content_type.starts_with("application/") && part.contents().starts_with(GZIP_MAGIC);
-    let text = if is_gzipped { lossy(&gunzip(part.contents())?) } else { lossy(part.contents()) };
+    let is_gzipped = content_type.starts_with("application/") && body.starts_with(GZIP_MAGIC);
+    let text = if is_gzipped { lossy(&gunzip(&body)?) } else { lossy(&body) };
     let is_untyped = ["text/plain", "text/x-not-multipart", "text/x-shellscript"].contains(&&*content_type);
-    let header = |name: &str| {
-        let header = part.headers.iter().find(|header| header.name().eq_ignore_ascii_case(name))?;
-        Some(message.get(header.offset_start as usize..header.offset_end as usize)?.trim().to_owned())
-    };
+    let header = |name: &str| Some(lossy(part.headers().get(name)?.raw_value()).trim().to_owned());
     Ok(Part {
         kind: Kind::of_text(&text)
             .filter(|_| is_gzipped || is_untyped)
             .unwrap_or(Kind::of_type(&content_type)),
         text,
-        offset: part.offset_body as usize,
-        is_verbatim: part.encoding == Encoding::None,
+        offset: part.offset_body() as usize,
+        is_verbatim: part.encoding() == Encoding::None,
         merge_type: header("Merge-Type").or_else(|| header("X-Merge-Type")),
     })
 }

@@ -7,9 +7,10 @@ use std::path::Path;
 
 use futures_util::TryStreamExt;
 use ipnet::Ipv4Net;
+use netlink_packet_route::AddressFamily;
 use netlink_packet_route::address::AddressAttribute;
 use netlink_packet_route::link::{LinkAttribute, LinkFlags};
-use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteMessage};
+use netlink_packet_route::route::{RouteAddress, RouteAttribute};
 use serde::Serialize;
 
 use super::images;
@@ -336,12 +337,21 @@ struct Chain {
     policy: Option<String>,
 }
 
+const DUMP_ATTEMPTS: usize = 20;
+
 /// Reads the network interfaces, their IPv4 addresses and the default gateway through rtnetlink.
 fn network() -> std::io::Result<(Vec<Interface>, Option<Ipv4Addr>)> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     runtime.block_on(async {
         let (connection, handle, _) = rtnetlink::new_connection()?;
         tokio::spawn(connection);
+        // The kernel interrupts a dump if an interface changes, as it does whenever a pod starts.
+        for _ in 1..DUMP_ATTEMPTS {
+            match read_network(&handle).await {
+                Err(rtnetlink::Error::IncompleteDump) => {}
+                result => return result.map_err(std::io::Error::other),
+            }
+        }
         read_network(&handle).await.map_err(std::io::Error::other)
     })
 }
@@ -350,7 +360,7 @@ async fn read_network(
     handle: &rtnetlink::Handle,
 ) -> Result<(Vec<Interface>, Option<Ipv4Addr>), rtnetlink::Error> {
     let mut found: Vec<(u32, Interface)> = Vec::new();
-    let mut links = std::pin::pin!(handle.link().get().execute());
+    let mut links = std::pin::pin!(handle.link().dump().execute());
     while let Some(link) = links.try_next().await? {
         let mut interface = Interface {
             name: String::new(),
@@ -367,7 +377,7 @@ async fn read_network(
         }
         found.push((link.header.index, interface));
     }
-    let mut addresses = std::pin::pin!(handle.address().get().execute());
+    let mut addresses = std::pin::pin!(handle.address().dump().execute());
     while let Some(message) = addresses.try_next().await? {
         let prefix = message.header.prefix_len;
         // Use IFA_LOCAL: on a point-to-point link, IFA_ADDRESS is the peer's address.
@@ -382,10 +392,8 @@ async fn read_network(
             interface.addresses.push(net);
         }
     }
-    let mut query = RouteMessage::default();
-    query.header.address_family = netlink_packet_route::AddressFamily::Inet;
     let mut gateway = None;
-    let mut routes = std::pin::pin!(handle.route().get(query).execute());
+    let mut routes = std::pin::pin!(handle.route().dump().match_family(AddressFamily::Inet).execute());
     while let Some(route) = routes.try_next().await? {
         if route.header.destination_prefix_length == 0 && gateway.is_none() {
             gateway = route.attributes.iter().find_map(|a| match a {

@@ -117,6 +117,7 @@ fn support_archive_holds_no_secret() {
     site.script.lock().unwrap().log =
         secrets.iter().cloned().chain(encoded).map(|it| format!("leaked {it}")).collect();
 
+    #[expect(deprecated, reason = "Kindling uses X25519 keys")]
     let identity = age::x25519::Identity::generate();
     let key = age::secrecy::ExposeSecret::expose_secret(&identity.to_string()).to_owned();
     workstation::project::files::write(&site.directory.path("identity"), key.as_bytes(), 0o600).unwrap();

@@ -223,7 +223,7 @@ fn serve_rollouts(site: &Site) -> Arc<AtomicUsize> {
                 _ if path.contains("/configmaps/") => return None,
                 _ if path.ends_with("/daemonsets") => {
                     let is_behind = rollout.is_some()
-                        && left.fetch_update(Relaxed, Relaxed, |it| it.checked_sub(1)).is_ok();
+                        && left.try_update(Relaxed, Relaxed, |it| it.checked_sub(1)).is_ok();
                     let metadata = json!({ "name": "kube-flannel-ds", "namespace": "kube-flannel", "uid": "1", "generation": generation });
                     let status = json!({ "observedGeneration": *generation - usize::from(is_behind) });
                     json!({ "items": [{ "metadata": metadata, "status": status }] })

@@ -58,7 +58,8 @@ fn credential_is_valid_whatever_the_clock_shows() {
         CertificateDer::pem_slice_iter(credential.expose().as_bytes()).map(Result::unwrap).collect();
     let mut roots = rustls::RootCertStore::empty();
     roots.add(chain[1].clone()).unwrap();
-    let verifier = WebPkiClientVerifier::builder(Arc::new(roots)).build().unwrap();
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
     for years in [0, 30, 300] {
         let now = UnixTime::since_unix_epoch(Duration::from_secs(years * 365 * 86_400));
         verifier.verify_client_cert(&chain[0], &chain[1..], now).unwrap();

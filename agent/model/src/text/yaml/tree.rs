@@ -57,7 +57,7 @@ impl Node {
     /// Returns the mapping's own keys and values, without resolving merge keys.
     pub fn entries(&self) -> impl DoubleEndedIterator<Item = (&Self, &Self)> {
         let entries = if let Self::Mapping { entries, .. } = self { &entries[..] } else { &[] };
-        entries.chunks_exact(2).map(|pair| (&*pair[0], &*pair[1]))
+        entries.as_chunks().0.iter().map(|[key, value]| (&**key, &**value))
     }
 
     /// Like kubectl, lets the last entry win, whether it has the key itself or merges it.

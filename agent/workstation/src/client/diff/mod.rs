@@ -127,7 +127,7 @@ impl Diff {
         self.passes.extend(passes);
         self.removals.extend(removals);
         let (edit, drift) = live.map(|live| node_edit::plan(node, live, &changes)).unwrap_or_default();
-        let class = drift.iter().fold(class, |class, drift| class.max(drift.class));
+        let class = drift.as_ref().map_or(class, |drift| class.max(drift.class));
         self.is_serial |= !concurrent || drift.is_some();
         changes.extend(drift);
         self.cluster.extend(cluster);

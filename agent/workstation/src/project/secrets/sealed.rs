@@ -1,6 +1,11 @@
 //! `secrets.toml.age`: the secrets, encrypted for age recipients (<https://age-encryption.org/v1>). The plain text is in
 //! memory only.
 
+#![expect(
+    deprecated,
+    reason = "the age crate discourages X25519 keys, which `age-keygen` creates by default"
+)]
+
 use std::cell::RefCell;
 use std::ffi::OsString;
 use std::io::{Read, Write};
