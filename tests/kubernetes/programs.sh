@@ -8,9 +8,6 @@
 # shellcheck source-path=SCRIPTDIR source=versions.sh
 . "$here/versions.sh"
 
-# Lets Go download the toolchain that a go.mod specifies. The other modules still use the host's Go.
-[ -z "$(toolchain_of "kubernetes-${version-}")" ] || export GOTOOLCHAIN=auto
-
 # Where go.dev's own instructions put it; sudo's PATH is another one.
 command -v go >/dev/null || [ ! -x /usr/local/go/bin/go ] || export PATH=$PATH:/usr/local/go/bin
 
@@ -46,7 +43,7 @@ companions_key() {
 
 check_go() {
 	local wanted have
-	wanted=$(grep -L '^toolchain ' "$here"/modules/*/go.mod | xargs -d '\n' sed -n 's/^go //p' | sort -V | tail -n 1)
+	wanted=$(sed -n 's/^go //p' "$here"/modules/*/go.mod | sort -V | tail -n 1)
 	have=$(cd "$here" && GOTOOLCHAIN=local go env GOVERSION 2>/dev/null) ||
 		die "Go $wanted or newer is missing: see https://go.dev/doc/install; or KUBERNETES_SOURCE=release, which compiles nothing"
 	[ "$(printf '%s\n' "$wanted" "${have#go}" | sort -V | head -n 1)" = "$wanted" ] || [ "$(go env GOTOOLCHAIN)" != local ] ||
@@ -72,9 +69,7 @@ program_key() {
 
 # module_folder PATH VERSION: prints the module's source directory. With -json, Go reports errors only on stdout.
 module_folder() {
-	local toolchain
-	toolchain=$(toolchain_of "${1##*/}-$2")
-	(cd "$here" && GOTOOLCHAIN=${toolchain:-${GOTOOLCHAIN-}} go_here mod download -modcacherw -json "$1@$(module_version "${1##*/}-$2")" |
+	(cd "$here" && go_here mod download -modcacherw -json "$1@$(module_version "${1##*/}-$2")" |
 		awk -F '"' '$2 == "Dir" { print $4 } $2 == "Error" { print | "cat >&2" }')
 }
 

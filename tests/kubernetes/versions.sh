@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The exceptions among the pinned programs. Each function takes a name in modules/, such as kubernetes-v1.38.0.
+# The exceptions among the pinned programs. The function takes a name in modules/, such as kubernetes-v1.38.0.
 
 # Prints the module version that is compiled. A release candidate stands in for a release that the module proxy lacks, and
 # reports the release's version, because the cluster file accepts no pre-release.
@@ -7,12 +7,5 @@ module_version() {
 	case $1 in
 	kubernetes-v1.38.0) echo v1.38.0-rc.0 ;;
 	*) echo "v${1##*-v}" ;;
-	esac
-}
-
-# Prints the Go toolchain of a program that needs a newer Go than the other tests.
-toolchain_of() {
-	case $1 in
-	kubernetes-v1.38.*) echo go1.27.3 ;;
 	esac
 }

@@ -1,6 +1,6 @@
 module kindling/tests/govmomi
 
-go 1.25.0
+go 1.27.0
 
 require github.com/vmware/govmomi v0.56.2
 
@@ -10,6 +10,6 @@ require (
 	github.com/google/uuid v1.6.0 // indirect
 	github.com/kr/text v0.2.0 // indirect
 	github.com/rogpeppe/go-internal v1.16.0 // indirect
-	golang.org/x/text v0.41.0 // indirect
+	golang.org/x/text v0.45.0 // indirect
 	gopkg.in/yaml.v3 v3.0.1 // indirect
 )

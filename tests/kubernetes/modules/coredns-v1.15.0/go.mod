@@ -3,8 +3,6 @@ module kindling.invalid/tests/coredns
 
 go 1.27.0
 
-toolchain go1.27.3
-
 require github.com/coredns/coredns v1.15.0
 
 require (

@@ -3,8 +3,6 @@ module kindling.invalid/tests/etcd
 
 go 1.26.0
 
-toolchain go1.27.3
-
 tool (
 	go.etcd.io/etcd/etcdctl/v3
 	go.etcd.io/etcd/etcdutl/v3

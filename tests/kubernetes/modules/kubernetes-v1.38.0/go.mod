@@ -3,8 +3,6 @@ module kindling.invalid/tests/kubernetes
 
 go 1.27.0
 
-toolchain go1.27.3
-
 godebug default=go1.27
 
 tool (
