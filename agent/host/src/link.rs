@@ -26,10 +26,10 @@ pub struct Heard {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Advert {
     pub from: Ipv4Addr,
+    /// The VRRP multicast group, or a peer. That may be another host: a switch floods the frames for a host that is off.
+    pub to: Ipv4Addr,
     pub version: u8,
     pub vrid: u8,
-    /// Whether the advertisement was sent to the VRRP multicast group instead of to this host.
-    pub is_multicast: bool,
 }
 
 impl Heard {
@@ -71,8 +71,8 @@ impl Heard {
         // An advertisement, the only type.
         if kind & 15 == 1 {
             let from = Ipv4Addr::new(ip[12], ip[13], ip[14], ip[15]);
-            let is_multicast = Ipv4Addr::new(ip[16], ip[17], ip[18], ip[19]).is_multicast();
-            let advert = Advert { from, version: kind >> 4, vrid: *vrid, is_multicast };
+            let to = Ipv4Addr::new(ip[16], ip[17], ip[18], ip[19]);
+            let advert = Advert { from, to, version: kind >> 4, vrid: *vrid };
             self.has_resigned |= *priority == 0;
             if !self.adverts.contains(&advert) {
                 self.adverts.push(advert);
@@ -317,7 +317,8 @@ mod tests {
                 0x08, 0x00, 0x45, 0, 0, 40, 0, 0, 0, 0, 255, 112, 0, 0, 10, 0, 0, 66, 224, 0, 0, 18,
             ]);
             frame.extend([version << 4 | 1, 66, 100, 1, 0, 1, 0, 0]);
-            let advert = Advert { from: Ipv4Addr::new(10, 0, 0, 66), version, vrid: 66, is_multicast: true };
+            let (from, to) = (Ipv4Addr::new(10, 0, 0, 66), Ipv4Addr::new(224, 0, 0, 18));
+            let advert = Advert { from, to, version, vrid: 66 };
             assert_eq!(heard(&frame).adverts, [advert]);
         }
     }

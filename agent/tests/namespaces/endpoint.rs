@@ -250,6 +250,7 @@ fn is_the_vip_free(world: &World) -> Result<CheckResult, StepError> {
     let vrrp = spec.vrrp().unwrap();
     let question = VipFree {
         interface: "eth0".into(),
+        address: spec.address(),
         vip: spec.endpoint.vip.unwrap(),
         vrid: vrrp.settings.vrid,
         peers: vrrp.peers.clone(),

@@ -244,8 +244,13 @@ fn endpoint(spec: &NodeSpec, facts: &Facts) -> Vec<Step> {
     if let (Some(vrrp), Some(vip)) = (spec.vrrp(), spec.endpoint.vip) {
         // Preflight fails if no interface has the node's address, so the fallback name is never used.
         let interface = facts.interface_of(spec.address()).unwrap_or("eth0");
-        let question =
-            VipFree { interface: interface.into(), vip, vrid: vrrp.settings.vrid, peers: vrrp.peers.clone() };
+        let question = VipFree {
+            interface: interface.into(),
+            address: spec.address(),
+            vip,
+            vrid: vrrp.settings.vrid,
+            peers: vrrp.peers.clone(),
+        };
         // The VIP of an adopted cluster has an owner, for which the watcher waits.
         if !spec.adopted {
             steps.push(step("vip", format!("check for address conflicts on VIP {vip}"), question));

@@ -42,8 +42,7 @@ impl Handover {
     fn observe(&mut self, now: Duration, owners: &[MacAddress], heard: &Heard) -> bool {
         let Settings { address, vrid, advert_ms, .. } = self.settings;
         // A peer that does not list this node sends it nothing, and must be left alone too.
-        let is_of_peer =
-            |it: &Advert| !it.is_multicast && (it.version, it.vrid) == (3, vrid) && it.from != address;
+        let is_of_peer = |it: &Advert| (it.to, it.version, it.vrid) == (address, 3, vrid);
         if heard.adverts.iter().any(is_of_peer) {
             self.peer_until = now + Duration::from_millis(advert_ms.into()) * 3 + PROBE_INTERVAL;
         }
@@ -99,8 +98,7 @@ mod tests {
     use super::*;
 
     const OWN: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 107);
-    const PEER: Advert =
-        Advert { from: Ipv4Addr::new(10, 0, 0, 108), version: 3, vrid: 7, is_multicast: false };
+    const PEER: Advert = Advert { from: Ipv4Addr::new(10, 0, 0, 108), to: OWN, version: 3, vrid: 7 };
 
     /// Each round is the number of other owners, the advertisements, and whether a master resigns.
     fn standby_ends_ms(rounds: &[(u8, &[Advert], bool)]) -> u128 {
@@ -135,8 +133,9 @@ mod tests {
         for advert in [
             Advert { version: 2, ..PEER },
             Advert { vrid: 8, ..PEER },
-            Advert { is_multicast: true, ..PEER },
-            Advert { from: OWN, ..PEER },
+            Advert { to: Ipv4Addr::new(224, 0, 0, 18), ..PEER },
+            Advert { to: Ipv4Addr::new(10, 0, 0, 109), ..PEER },
+            Advert { from: OWN, to: PEER.from, ..PEER },
         ] {
             assert_eq!(standby_ends_ms(&[(1, &[advert], false)]), 4250, "{advert:?}");
         }

@@ -18,6 +18,7 @@ use model::role::types::{MacAddress, Vrid};
 #[derive(Debug, Clone, PartialEq)]
 pub struct VipFree {
     pub interface: String,
+    pub address: Ipv4Addr,
     pub vip: Ipv4Addr,
     pub vrid: Vrid,
     /// The addresses of this node's VRRP peers: the other nodes that are configured to share the VIP.
@@ -38,14 +39,14 @@ impl VipFree {
     /// advertisements that this node received.
     ///
     /// The VIP owner sends its advertisements by unicast, and only to the peers in its keepalived configuration. If
-    /// this node received such an advertisement, the owner therefore lists this node. An owner without any peers uses
-    /// multicast instead.
+    /// such an advertisement has this node's address, the owner therefore lists this node. An owner without any peers
+    /// uses multicast instead.
     ///
     /// A node that is not listed must not start keepalived. That node and the VIP owner would both claim the VIP,
     /// because the owner ignores advertisements from unlisted nodes.
     fn peer_status(&self, heard: &Heard) -> PeerStatus {
         let is_from_peer = |advert: &Advert| {
-            !advert.is_multicast && advert.vrid == self.vrid.0 && self.peers.contains(&advert.from)
+            advert.to == self.address && advert.vrid == self.vrid.0 && self.peers.contains(&advert.from)
         };
         if heard.adverts.iter().any(is_from_peer) {
             return PeerStatus::Listed;
@@ -162,17 +163,19 @@ mod tests {
     use super::*;
 
     const VIP: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 10);
+    const OWN: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 107);
     const PEER: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 108);
     const PEERS_MAC: MacAddress = MacAddress([0x52, 0x54, 0, 0, 0, 8]);
     const FOREIGN_MAC: MacAddress = MacAddress([0x52, 0x54, 0, 0, 0, 0x66]);
 
     fn validate(owners: &[(Ipv4Addr, MacAddress)], adverts: &[Advert]) -> Result<(), StepError> {
-        let step = VipFree { interface: "eth0".into(), vip: VIP, vrid: Vrid(66), peers: vec![PEER] };
+        let step =
+            VipFree { interface: "eth0".into(), address: OWN, vip: VIP, vrid: Vrid(66), peers: vec![PEER] };
         step.validate(&Heard { owners: owners.to_vec(), adverts: adverts.to_vec(), has_resigned: false })
     }
 
     fn advert(last: u8, vrid: u8) -> Advert {
-        Advert { from: Ipv4Addr::new(10, 0, 0, last), version: 2, vrid, is_multicast: false }
+        Advert { from: Ipv4Addr::new(10, 0, 0, last), to: OWN, version: 2, vrid }
     }
 
     #[test]
@@ -182,7 +185,8 @@ mod tests {
 
     #[test]
     fn vip_owner_without_us_as_peer_is_detected() {
-        let step = VipFree { interface: "eth0".into(), vip: VIP, vrid: Vrid(66), peers: vec![PEER] };
+        let step =
+            VipFree { interface: "eth0".into(), address: OWN, vip: VIP, vrid: Vrid(66), peers: vec![PEER] };
         let peer_status = |owners: &[(Ipv4Addr, MacAddress)], adverts: &[Advert]| {
             step.peer_status(&Heard {
                 owners: owners.to_vec(),
@@ -193,8 +197,10 @@ mod tests {
         let held = [(VIP, PEERS_MAC), (PEER, PEERS_MAC)];
         assert_eq!(peer_status(&held, &[advert(108, 66)]), PeerStatus::Listed);
         assert_eq!(peer_status(&held, &[advert(108, 67)]), PeerStatus::NotListed);
-        let multicast = Advert { is_multicast: true, ..advert(108, 66) };
-        assert_eq!(peer_status(&held, &[multicast]), PeerStatus::NotListed);
+        // The multicast group, and the node that this one replaces.
+        for to in [Ipv4Addr::new(224, 0, 0, 18), Ipv4Addr::new(10, 0, 0, 103)] {
+            assert_eq!(peer_status(&held, &[Advert { to, ..advert(108, 66) }]), PeerStatus::NotListed);
+        }
         assert_eq!(peer_status(&held, &[]), PeerStatus::NotListed);
         assert_eq!(peer_status(&[(PEER, PEERS_MAC)], &[]), PeerStatus::NoVipOwner);
     }
