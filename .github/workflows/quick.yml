@@ -34,8 +34,11 @@ jobs:
       # The Rust tests compare their tables of flags with the compiled control plane, which a download does not include.
       - uses: actions/setup-go@v5
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false
+      - uses: actions/setup-python@v5
+        with:
+          python-version-file: .python-version
       # The lint suite installs actionlint with micromamba.
       - uses: mamba-org/setup-micromamba@v2
       # sudo drops the environment. CI=1 turns a skipped test into a failure.

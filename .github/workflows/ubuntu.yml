@@ -68,6 +68,9 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v5
+        with:
+          python-version-file: .python-version
       - id: list
         shell: bash
         run: tests/suite --group ubuntu --list --json | jq -r '"names=\(map(.name))"' >>"$GITHUB_OUTPUT"
@@ -88,8 +91,11 @@ jobs:
           persist-credentials: false
       - run: sudo .github/prepare-runner 15 40
       - run: sudo make check-kvm
+      - uses: actions/setup-python@v5
+        with:
+          python-version-file: .python-version
       # sudo drops the environment. CI=1 turns a skipped test into a failure.
-      - run: sudo make suite SUITES=${{ matrix.suite }} TEST_DISTRO=ubuntu KUBERNETES_SOURCE=release DRIVER=qemu CI=1
+      - run: sudo env "PATH=$PATH" make suite SUITES=${{ matrix.suite }} TEST_DISTRO=ubuntu KUBERNETES_SOURCE=release DRIVER=qemu CI=1
       - if: always()
         run: sudo .github/collect-logs "$RUNNER_TEMP/logs"
       - uses: actions/upload-artifact@v4

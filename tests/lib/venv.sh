@@ -1,5 +1,14 @@
 # shellcheck shell=bash
-# Installs pinned Python packages into the cache. Needs tests/lib/packages.sh.
+# Installs pinned Python packages into the cache.
+
+# Fails unless python3 is at least the version in .python-version.
+check_python() {
+    local wanted
+    wanted=$(<.python-version)
+    python3 -c "import sys; sys.exit(sys.version_info < (${wanted/./, }))" && return
+    echo "the tests need Python $wanted or newer as python3: install it, and run \`sudo env \"PATH=\$PATH\" make ...\`" >&2
+    return 1
+}
 
 # Prints the directory of a virtual environment with the packages in REQUIREMENTS.
 python_environment() ( # NAME REQUIREMENTS
@@ -8,7 +17,7 @@ python_environment() ( # NAME REQUIREMENTS
     exec 9>"$venv.lock"
     flock -w 600 9 || { echo "timed out waiting for another process to install $venv" >&2 && exit 1; }
     if [[ ! -e $venv/installed ]]; then
-        need_packages /usr/share/doc/python3-venv:python3-venv || exit 1
+        check_python || exit 1
         echo "installing $2 into $venv" >&2
         rm -rf "$venv"
         python3 -m venv "$venv" || exit 1
