@@ -46,7 +46,6 @@ runs_with() { # PROGRAM FLAG NODE...
         inside "$node" sh -c "tr '\0' '\n' </proc/\$(pidof $1)/cmdline" | grep -x -- "$2" || return 1
     done
 }
-rollout_shows() { on_workstation kindling rollout status >"$work/section" || true; section_has "$@"; }
 
 # Stops the clients of `start_clients`, and checks their losses.
 clients_lost_at_most() { # REQUESTS

@@ -7,17 +7,6 @@ bucket=10.0.0.2:9000
 # The server itself has no TLS.
 bucket_inside=127.0.0.1:9001
 
-# Builds the server into the cache. An optimized build would take 15 minutes next to a running cluster.
-s3_server() {
-    local version=0.12.0 root
-    root=${KINDLING_CACHE:-.cache}/programs/s3s-fs-$version
-    [[ -x $root/bin/s3s-fs ]] ||
-        CARGO_PROFILE_DEV_DEBUG=false image/cargo install --debug --quiet --locked --root "$root" --target-dir "$root/target" \
-            --features binary "s3s-fs@$version" >&2 || return 1
-    rm -rf "$root/target"
-    echo "$root/bin/s3s-fs"
-}
-
 # Writes the bucket into the cluster file and its secrets, before they are rendered.
 name_bucket() {
     local folder=$work/bucket
@@ -50,7 +39,7 @@ END
 # Starts the server, for which the machines' network must be there. It ends with the test.
 serve_bucket() {
     local program
-    program=$(s3_server)
+    program=$(tests/lib/s3-server)
     cat >"$work/bucket/haproxy.cfg" <<END
 defaults
     mode tcp
@@ -67,11 +56,4 @@ END
     helpers+=($!)
     beside=yes on_the_bridge haproxy -f "$work/bucket/haproxy.cfg" >"$work/bucket/haproxy.log" 2>&1 &
     helpers+=($!)
-}
-
-# The copy in the bucket is the machine's own newest snapshot.
-is_in_the_bucket() { # MACHINE
-    local machine=$1 newest
-    newest=$(inside "$machine" sh -c 'ls -d /var/lib/kindling/snapshots/* | tail -n 1')
-    cmp "$work/state/nodes/$machine$newest/etcd.db" "$work"/bucket/data/etcd-snapshots/*/"$machine/$(basename "$newest")/etcd.db"
 }

@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 
 CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----\n", re.DOTALL)
 IN_KUBECONFIG = re.compile(rb"(?<=-data: )[A-Za-z0-9+/=]+")
-TOKEN_TIME = re.compile(rb'(?m)(?<=^made = ")[^"]+')
+TOKEN_TIME = re.compile(rb"(?m)(?<=^made = )\S+")
 
 
 def read_keys(secrets):

@@ -9,14 +9,14 @@ list_topologies() {
     for file in tests/cluster/topologies/*.toml; do printf '%-22s %s\n' "$(basename "$file" .toml)" "$(sed -n '1s/^# //p' "$file")"; done
 }
 
-# Sets the variables that topology.py prints, and writes the cluster file without the nodes that are added later.
+# Sets the variables that topology.py prints, and writes the cluster file.
 create_cluster() { # TOPOLOGY
     local assignments part
     topology_file=tests/cluster/topologies/$1.toml
     assignments=$(python3 -B tests/lib/topology.py "$topology_file")
     eval "$assignments"
     "${RELEASED_KINDLING:-$kindling}" new "$work" --example lecture >/dev/null
-    sed -e '/^# added later:/,$d' -e "s/^runtime = .*/runtime = \"${RUNTIME:-containerd}\"/" "$topology_file" >"$work/cluster.toml"
+    sed "s/^runtime = .*/runtime = \"${RUNTIME:-containerd}\"/" "$topology_file" >"$work/cluster.toml"
     take_version
     for part in ${WITHOUT-}; do
         case $part in
@@ -25,5 +25,3 @@ create_cluster() { # TOPOLOGY
         esac
     done
 }
-
-add_later_nodes() { sed '1,/^# added later:/d' "$topology_file" >>"$work/cluster.toml"; }

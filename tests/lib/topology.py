@@ -4,7 +4,6 @@ A topology is a cluster file whose first line describes it. It may have these co
 
     # with: SERVICE...        servers that the test runs for the cluster: registry, bucket
     # powered off: NODE...    nodes that have seeds, and that a scenario powers on
-    # added later:            the nodes below are in none of the first seeds, and are powered off
 """
 
 import re
@@ -14,7 +13,6 @@ from pathlib import Path
 
 text = Path(sys.argv[1]).read_text()
 cluster = tomllib.loads(text)
-first = tomllib.loads(text.split("# added later:")[0])["nodes"]
 
 
 def words_after(key):
@@ -25,19 +23,17 @@ def with_role(names, *roles):
     return [name for name in names if cluster["nodes"][name]["role"] in roles]
 
 
-later = [name for name in cluster["nodes"] if name not in first]
-machines = [name for name in first if name not in words_after("powered off")]
+machines = [name for name in cluster["nodes"] if name not in words_after("powered off")]
 arrays = {
     "machines": machines,
     "nodes": with_role(machines, "control-plane", "worker"),
     "control_planes": with_role(machines, "control-plane"),
     "members": with_role(machines, "etcd") or with_role(machines, "control-plane"),
-    "vip_holders": with_role(first, "load-balancer") or with_role(first, "control-plane"),
-    "added_later": later,
+    "vip_holders": with_role(cluster["nodes"], "load-balancer") or with_role(cluster["nodes"], "control-plane"),
 }
 for name, words in arrays.items():
     print(f"{name}=({' '.join(words)})")
-print(f"spare='{' '.join(words_after('powered off') + later)}' services='{' '.join(words_after('with'))}'")
+print(f"spare='{' '.join(words_after('powered off'))}' services='{' '.join(words_after('with'))}'")
 print(f"vip={cluster['endpoint']['vip']} port={8443 if 'proxy' in cluster['endpoint'] else 6443}")
 for name, node in cluster["nodes"].items():
     print(f"address[{name}]={'' if node['address'] == 'dhcp' else node['address'].split('/')[0]}")

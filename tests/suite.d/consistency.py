@@ -10,6 +10,7 @@ from table import BENCH, BUDGET_MINUTES, TIERS, Invalid, Suite, expected_minutes
 
 PAGE = Path("tests/SUITES.md")
 TOPOLOGIES = Path("tests/cluster/topologies")
+MATRIX = Path("tests/cluster/matrix")
 # Executables in tests/ that other tests call.
 HELPERS = re.compile(
     r"tests/(run|suite|ubuntu/archive|lib/.*|.*\.d/.*|kubernetes/(?!check-).*|.*/(build|build-vcsim|pin|proxmox-mock|boot-release)|disk/upgrade)"
@@ -51,7 +52,7 @@ def file_problems(suites):
             yield f"{path}: no suite runs this test; add one"
     # One suite selects all tests of the default topology.
     for path in sorted(Path("tests/system").glob("test_*.py")):
-        if "mark.topology" in path.read_text() and str(path) not in words:
+        if "mark.topology" in path.read_text() and str(path) not in words and f'"{path.stem}"' not in MATRIX.read_text():
             yield f"{path}: no suite runs the tests with the marker `topology`; add one"
     for word in sorted(words):
         if re.fullmatch(r"(tests|tools)/[\w./-]+", word) and not Path(word).exists():
@@ -64,7 +65,7 @@ def file_problems(suites):
 def matrix_problems(suites: list[Suite]) -> Iterator[str]:
     # The docker rows are listed only if CRI_DOCKERD= has a value.
     environment = os.environ | {"ROWS": "", "CRI_DOCKERD": "any"}
-    rows = set(subprocess.check_output(["tests/cluster/matrix", "--list"], env=environment, text=True).split())
+    rows = set(subprocess.check_output([MATRIX, "--list"], env=environment, text=True).split())
     values = [value for suite in suites for value in re.findall(r'ROWS=("[^"]*"|\S+)', suite.command_line())]
     selected = {row for value in values for row in value.strip('"').split()}
     for row in sorted(rows - selected):

@@ -1,18 +1,23 @@
 """A real cluster that `kindling up` runs on this host."""
 
 import hashlib
+import os
 import re
 import shutil
 import subprocess
-import tomllib
-from dataclasses import dataclass
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, replace
+from ipaddress import ip_address
 from pathlib import Path
 
-from commands import ROOT, eventually, run
+from commands import ROOT, eventually, run, started
 from dns_server import DnsServer
-from workstation import API_PORT, Kindling, Kubectl
+from workstation import API_PORT, Kindling, Kubectl, read_toml
 
 NETWORKS = Path("/run/netns")
+# tests/suite sets it for suites that may run beside each other.
+SUITE = os.environ.get("SUITE", "")
+RUNTIME = os.environ.get("RUNTIME", "containerd")
 HEALTH_TIMEOUT_SECONDS = 300
 # Emulated VMs need most of this.
 BOOT_TIMEOUT_SECONDS = 3600
@@ -20,18 +25,46 @@ BOOT_TIMEOUT_SECONDS = 3600
 
 @dataclass(frozen=True)
 class Node:
-    cluster: "Cluster"
+    cluster: Cluster
     name: str
     role: str
     address: str
+    address6: str = ""
+
+    @property
+    def addresses(self):
+        return [address for address in (self.address, self.address6) if address]
 
     @property
     def directory(self):
         """Has the node's console log, and its disk or its directories `upper` and `var`."""
         return self.cluster.state / "nodes" / self.name
 
+    @property
+    def network(self):
+        """The name of an nspawn container's network namespace."""
+        return f"kindling-{self.cluster.id}-{self.name}"
+
+    @property
+    def kubectl(self):
+        """Connects to this node's API server."""
+        return self.cluster.kubectl_at(f"{self.address}:6443")
+
+    def path(self, path):
+        """Returns where an nspawn container's disk has a file in /var, or a changed one in /etc."""
+        return self.directory / ("upper" if path.startswith("/etc/") else "") / path.lstrip("/")
+
     def power(self, action):
-        self.cluster.kindling("power", action, self.name, "--state", self.cluster.state)
+        self.cluster.power(action, [self])
+
+    def attach_seed(self, seeds=None):
+        """An nspawn container has no seed drive: its seed is a directory on its disk."""
+        files = [(seeds or self.cluster.seeds) / self.name / file for file in ("meta-data", "network-config", "user-data")]
+        run("install", "-D", "--mode=600", "--target-directory", self.path("/var/lib/cloud/seed/nocloud"), *files)
+
+    def wait_for_console(self, pattern, seconds=180):
+        console = self.directory / "console.log"
+        eventually(lambda: console.exists() and re.search(pattern, console.read_text(errors="replace")), seconds)
 
     def run(self, *command, **options):
         """Runs a command in an nspawn container, to inject a fault or to observe."""
@@ -49,47 +82,109 @@ class Node:
         groups = [*Path("/sys/fs/cgroup").glob(f"kindling-{self.cluster.id}-{self.name}")]
         groups += Path("/sys/fs/cgroup").glob(f"systemd/**/kindling-{self.cluster.id}-{self.name}")
         for pid in (pid for group in groups for file in group.glob("**/init.scope/cgroup.procs") for pid in file.read_text().split()):
-            if re.search(r"^NSpid:\s+\d+\s+1$", Path(f"/proc/{pid}/status").read_text(), re.MULTILINE):
-                return pid
+            with suppress(FileNotFoundError, ProcessLookupError):
+                if re.search(r"^NSpid:\s+\d+\s+1$", Path(f"/proc/{pid}/status").read_text(), re.MULTILINE):
+                    return pid
         raise AssertionError(f"{self.name} is not running")
 
 
 class Cluster:
     def __init__(self, topology, image, driver):
         self.topology, self.image, self.driver = topology, image, driver
-        self.work = ROOT / "build/system" / f"{topology}-{driver}-{image.kubernetes}"
+        self.work = ROOT / "build/system" / (SUITE or f"{topology}-{driver}-{image.kubernetes}")
         self.state = self.work / "state"
         # `kindling up` derives the names of namespaces and control groups in the same way.
         self.id = hashlib.sha256(bytes(self.state)).hexdigest()[:6]
         self._network = NETWORKS / f"workstation-{self.id}"
         self.gateway_network = NETWORKS / f"kindling-{self.id}"
         self.directory = self.work / "cluster"
+        self.seeds = self.directory / "seeds"
         self.kindling = Kindling(self._network, self.directory)
-        self.kubectl = Kubectl(self._network, image.kubectl, self.directory / "seeds/admin.conf")
+        self.kubectl = Kubectl(self._network, image.kubectl, self.seeds / "admin.conf")
         self.dns_server = DnsServer(self.gateway, self.work / "dnsmasq.pid")
+        self._servers = ExitStack()
+
+    @property
+    def file(self):
+        return read_toml(self.kindling.cluster_file)
 
     @property
     def nodes(self):
-        declared = tomllib.loads(self.kindling.cluster_file.read_text())["nodes"]
-        return [Node(self, name, node["role"], node["address"].partition("/")[0]) for name, node in declared.items()]
+        """The nodes that the cluster file has now."""
+        file, nodes = self.file, []
+        for name, node in file["nodes"].items():
+            address = self._lease(name) if node["address"] == "dhcp" else node["address"].partition("/")[0]
+            nodes.append(Node(self, name, node["role"], address, node.get("address6", "").partition("/")[0]))
+        for name, pool in file.get("pools", {}).items():
+            first = ip_address(pool["addresses"].partition("-")[0])
+            nodes += [Node(self, f"{name}-{index + 1}", "worker", str(first + index)) for index in range(pool["count"])]
+        return nodes
+
+    def _lease(self, name):
+        leases = self.state / "dhcp.leases"
+        rows = map(str.split, leases.read_text().splitlines() if leases.exists() else [])
+        return next((row[2] for row in rows if name in row), "")
+
+    def node(self, name):
+        (node,) = (node for node in self.nodes if node.name == name)
+        return node
+
+    def with_role(self, *roles):
+        return [node for node in self.nodes if node.role in roles]
 
     @property
     def control_planes(self):
-        return [node for node in self.nodes if node.role == "control-plane"]
+        return self.with_role("control-plane")
 
     @property
     def workers(self):
-        return [node for node in self.nodes if node.role == "worker"]
+        return self.with_role("worker")
+
+    @property
+    def kubernetes_nodes(self):
+        return self.with_role("control-plane", "worker")
+
+    @property
+    def etcd_members(self):
+        return self.with_role("etcd") or self.control_planes
+
+    @property
+    def vip_candidates(self):
+        return self.with_role("load-balancer") or self.control_planes
+
+    @property
+    def vip(self):
+        return self.file["endpoint"]["vip"]
+
+    @property
+    def endpoint(self):
+        return f"{self.vip}:{8443 if 'proxy' in self.file['endpoint'] else 6443}"
+
+    def kubectl_at(self, server):
+        """Connects from the gateway, since the workstation has no route to the nodes."""
+        return replace(self.kubectl, network=self.gateway_network, server=server, flags=("--request-timeout=10s",))
 
     @property
     def gateway(self):
         """The prefix of a command that runs on the gateway of nspawn containers, such as a site's DNS server."""
         return ["nsenter", f"--net={self.gateway_network}"]
 
+    def curl(self, *arguments, **options):
+        """Sends a request from the gateway."""
+        return run(*self.gateway, "curl", "--silent", "--show-error", "--noproxy", "*", "--max-time", 5, *arguments, **options)
+
+    def serve(self, name, *command):
+        """Runs a server on the gateway until the cluster is removed. Its output is appended to NAME.log in `work`."""
+        with (self.work / f"{name}.log").open("a") as output:
+            return self._servers.enter_context(started(*self.gateway, *command, stdout=output))
+
+    def power(self, action, nodes):
+        self.kindling("power", action, *(node.name for node in nodes), "--state", self.state)
+
     def exists(self):
         return self._network.exists() and self.state.exists()
 
-    def render(self):
+    def render(self, settings=None):
         """Creates the cluster directory, and removes what an earlier run has left."""
         self.remove()
         self.directory.mkdir(parents=True)
@@ -97,12 +192,19 @@ class Cluster:
         run("ip", "-netns", self._network.name, "link", "set", "lo", "up")
         self.kindling("new", ".", "--example", "demo")
         text = (ROOT / "tests/cluster/topologies" / f"{self.topology}.toml").read_text()
-        self.kindling.cluster_file.write_text(re.sub(r"(?m)^kubernetes = .*", f'kubernetes = "{self.image.kubernetes}"', text))
+        for key, value in {"kubernetes": self.image.kubernetes, "runtime": RUNTIME}.items():
+            text = re.sub(rf"(?m)^{key} = .*", f'{key} = "{value}"', text)
+        self.kindling.cluster_file.write_text(text)
+        if settings:
+            self.kindling.set(settings)
         self.kindling("render")
 
+    @property
+    def up_command(self):
+        return ["up", "--driver", self.driver, "--image", self.image.directory, "--state", self.state, "--port", API_PORT]
+
     def up(self, *arguments):
-        options = ["--driver", self.driver, "--image", self.image.directory, "--state", self.state, "--port", API_PORT]
-        self.kindling("up", *options, *arguments, timeout=BOOT_TIMEOUT_SECONDS)
+        self.kindling(*self.up_command, *arguments, timeout=BOOT_TIMEOUT_SECONDS)
 
     def wait_until_healthy(self, seconds=HEALTH_TIMEOUT_SECONDS):
         eventually(lambda: self.kindling("status"), seconds)
@@ -113,10 +215,13 @@ class Cluster:
         directory.mkdir(parents=True)
         for path in [*self.state.glob("nodes/*/console.log"), *self.state.glob("nodes/*/var/log")]:
             run("cp", "--archive", path, directory / "-".join(path.relative_to(self.state / "nodes").parts), exit=None)
+        for path in self.work.glob("*.log"):
+            shutil.copy(path, directory)
         objects = self.kubectl("get", "nodes,pods,events", "--all-namespaces", "--output=wide", "--request-timeout=20s", exit=None)
         (directory / "objects.txt").write_text(objects.output)
 
     def remove(self):
+        self._servers.close()
         self.dns_server.stop()
         if self.state.exists():
             self.kindling("down", "--state", self.state)

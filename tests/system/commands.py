@@ -1,9 +1,11 @@
 """Runs commands and waits for conditions, each with a deadline."""
 
 import logging
+import re
 import shlex
 import subprocess
 import time
+from contextlib import contextmanager
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -29,13 +31,67 @@ def run(*command, exit=0, input="", timeout=COMMAND_TIMEOUT_SECONDS, **options):
     """Raises unless the command exits with `exit`. `exit=None` accepts any code."""
     command = [str(word) for word in command]
     log.info("$ %s", shlex.join(command))
-    finished = subprocess.run(command, input=input, capture_output=True, text=True, errors="replace", timeout=timeout, **options)
+    try:
+        finished = subprocess.run(command, input=input, capture_output=True, text=True, errors="replace", timeout=timeout, **options)
+    except subprocess.TimeoutExpired as error:
+        raise CommandFailed(f"{shlex.join(command)} did not end within {timeout} s:\n{error.stdout}\n{error.stderr}") from None
     result = Result(command, finished.returncode, finished.stdout, finished.stderr)
     if result.output:
         log.info("%s", result.output[-LOGGED_CHARACTERS:].rstrip())
     if exit is not None and result.returncode != exit:
         raise CommandFailed(f"{shlex.join(command)} exited with {result.returncode}, not {exit}:\n{result.output}")
     return result
+
+
+class Process(subprocess.Popen):
+    """A running command, whose `stdout` has both streams. The test's timeout is the deadline of its methods."""
+
+    output = ""
+
+    def read_until(self, pattern):
+        """Returns the match in the next line that has `pattern`."""
+        for line in self.stdout:
+            log.info("& %s", line.rstrip())
+            self.output += line
+            if match := re.search(pattern, line):
+                return match
+        raise CommandFailed(f"{shlex.join(self.args)} has ended without printing {pattern!r}:\n{self.output}")
+
+    def finish(self, exit=0):
+        """Returns the whole output. Raises unless the command exits with `exit`."""
+        self.output += self.stdout.read()
+        log.info("%s", self.output[-LOGGED_CHARACTERS:].rstrip())
+        if self.wait() != exit:
+            raise CommandFailed(f"{shlex.join(self.args)} exited with {self.returncode}, not {exit}:\n{self.output}")
+        return self.output
+
+
+@contextmanager
+def started(*command, **options):
+    """Yields the running process, and kills it at the end."""
+    command = [str(word) for word in command]
+    log.info("$ %s &", shlex.join(command))
+    streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+    with Process(command, text=True, **streams | options) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def need_packages(*pairs):
+    """Installs the missing ones of these pairs, each COMMAND:PACKAGE or FILE:PACKAGE."""
+    run("bash", "-c", '. tests/lib/packages.sh && need_packages "$@"', "-", *pairs, cwd=ROOT)
+
+
+def assert_matches(text, *patterns):
+    missing = [pattern for pattern in patterns if not re.search(pattern, text, re.MULTILINE)]
+    assert not missing, f"nothing matches {missing} in:\n{text}"
+
+
+def retry(check, seconds=120):
+    """Repeats `check` until it raises no assertion error, whatever it returns."""
+    eventually(lambda: [check()], seconds)
 
 
 def eventually(condition, seconds=120):

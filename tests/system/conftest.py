@@ -3,17 +3,21 @@
 import os
 import re
 import signal
-from dataclasses import dataclass, replace
+from collections.abc import Callable
+from dataclasses import dataclass, field
 
 import pytest
-from cluster import Cluster
+from cluster import SUITE, Cluster
 from commands import ROOT, run
 from images import bake
 
+pytest.register_assert_rewrite("changes", "checks", "credentials", "etcd", "hardening", "registry", "scenarios", "secret_checks")
+
 FAILED = pytest.StashKey[bool]()
+FAILED_LOGS = ROOT / "build/system/failed" / SUITE
 
 
-@dataclass(frozen=True, order=True)
+@dataclass(frozen=True)
 class Topology:
     """The arguments of the marker `topology`."""
 
@@ -22,11 +26,21 @@ class Topology:
     kubernetes: str = ""
     # The optional add-ons whose images are baked in, separated by spaces.
     addons: str = ""
+    # Bakes a disk for nspawn containers too.
+    disk: bool = False
+    # Dotted keys that replace those of the topology's file.
+    settings: dict = field(default_factory=dict)
+    # Takes the rendered cluster, and boots it.
+    boot: Callable = Cluster.up
 
     @classmethod
     def of(cls, item):
         marker = item.get_closest_marker("topology")
         return cls(*marker.args, **marker.kwargs) if marker else cls("small")
+
+    def cluster(self):
+        options = {"ADDONS": self.addons} if self.addons else {}
+        return Cluster(self.name, bake(self.kubernetes, disk=self.disk or self.driver == "qemu", **options), self.driver)
 
 
 class Clusters:
@@ -39,14 +53,12 @@ class Clusters:
     def get(self, topology):
         if topology != self.topology:
             self.release()
-            options = {"ADDONS": topology.addons} if topology.addons else {}
-            image = bake(topology.kubernetes, disk=topology.driver == "qemu", **options)
-            self.topology, self.current = topology, Cluster(topology.name, image, topology.driver)
+            self.topology, self.current = topology, topology.cluster()
             if self.keep and self.current.exists():
                 self.current.wait_until_healthy()
             else:
-                self.current.render()
-                self.current.up()
+                self.current.render(topology.settings)
+                topology.boot(self.current)
                 self.current.kindling("status")
         return self.current
 
@@ -66,7 +78,8 @@ def pytest_configure():
 
 
 def pytest_collection_modifyitems(items):
-    items.sort(key=lambda item: (Topology.of(item), item.get_closest_marker("consumes_cluster") is not None))
+    topologies = [Topology.of(item) for item in items]
+    items.sort(key=lambda item: (topologies.index(Topology.of(item)), item.get_closest_marker("consumes_cluster") is not None))
 
 
 @pytest.hookimpl(wrapper=True)
@@ -74,7 +87,8 @@ def pytest_runtest_makereport(item):
     report = yield
     if report.skipped and os.environ.get("CI"):
         report.outcome, report.longrepr = "failed", f"a skipped test fails in CI: {report.longrepr}"
-    item.stash[FAILED] = item.stash.get(FAILED, False) or report.failed
+    # An interrupted test has no report, so a test counts as failed until it has passed.
+    item.stash[FAILED] = report.when == "setup" or report.failed
     return report
 
 
@@ -95,7 +109,7 @@ def cluster(request, clusters):
 
     def discard():
         if clusters.current:
-            clusters.current.save_logs(ROOT / "build/system/failed" / item.name)
+            clusters.current.save_logs(FAILED_LOGS / item.name)
         if not clusters.keep:
             clusters.release()
 
@@ -115,15 +129,17 @@ def cluster(request, clusters):
 
 @pytest.fixture
 def unstarted(request, clusters):
-    """A rendered cluster whose image has a disk, for a test that boots the nodes itself. Its logs stay in build/system/logs."""
+    """A rendered cluster, for a test that boots the nodes itself. Its logs are kept as those of `cluster` are."""
     clusters.release()
-    run(ROOT / "image/qemu-packages")
     topology = Topology.of(request.node)
-    cluster = Cluster(topology.name, bake(topology.kubernetes, disk=True), topology.driver)
+    if topology.disk or topology.driver == "qemu":
+        run(ROOT / "image/qemu-packages")
+    cluster = topology.cluster()
     try:
-        cluster.render()
+        cluster.render(topology.settings)
         yield cluster
-        cluster.save_logs(ROOT / "build/system/logs" / request.node.name)
+        if request.node.stash[FAILED]:
+            cluster.save_logs(FAILED_LOGS / request.node.name)
     finally:
         cluster.remove()
 
@@ -135,7 +151,7 @@ def kubectl(request, cluster):
     labels = {"pod-security.kubernetes.io/enforce": "privileged", "pod-security.kubernetes.io/warn": "privileged"}
     cluster.kubectl("delete", "namespace", name, "--ignore-not-found", "--timeout=120s")
     cluster.kubectl.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}})
-    kubectl = replace(cluster.kubectl, namespace=name)
+    kubectl = cluster.kubectl.in_namespace(name)
     # Pods are refused until the controller has created this account.
     kubectl("wait", "--for=create", "serviceaccount/default", "--timeout=60s")
     yield kubectl

@@ -20,6 +20,15 @@ class Image:
     kubectl: Path
 
     @property
+    def archives(self):
+        """The directory with the container images that were baked in."""
+        return self.kubectl.parents[1] / "images"
+
+    @property
+    def etcd_version(self):
+        return re.search(r"etcd Version: (\S+)", run(self.kubectl.with_name("etcd"), "--version").stdout)[1]
+
+    @property
     def version(self):
         return (self.directory / "version").read_text().strip()
 
@@ -46,4 +55,6 @@ def bake(kubernetes=None, disk=False, **options):
     def printed_directory(*command):
         return ROOT / run(*command, cwd=ROOT, env=environment, timeout=BAKE_TIMEOUT_SECONDS).stdout.strip()
 
-    return Image(printed_directory("tools/test-image", "--named"), printed_directory("tests/kubernetes/build") / "bin/kubectl")
+    baked = not (kubernetes or options) and os.environ.get("TEST_IMAGE")
+    directory = ROOT / baked if baked else printed_directory("tools/test-image", "--named")
+    return Image(directory, printed_directory("tests/kubernetes/build") / "bin/kubectl")

@@ -99,7 +99,7 @@ def destroy(vcenter):
     assert kindling.json_lines("destroy", "--dry-run")[0]["data_disks"] == []
 
 
-@pytest.mark.topology("vsphere")
+@pytest.mark.topology("vsphere", disk=True)
 @pytest.mark.timeout(2400)
 def test_cluster_is_deployed_resized_replaced_and_destroyed(unstarted):
     unstarted.up("--prepare")

@@ -49,7 +49,7 @@ def assert_has_no_seed(host):
     assert host.files() == [system_disk, data_disk]
 
 
-@pytest.mark.topology("libvirt")
+@pytest.mark.topology("libvirt", disk=True)
 @pytest.mark.timeout(3 * BOOT_SECONDS)
 def test_worker_is_deployed_survives_a_power_cut_and_keeps_its_data_through_a_replacement(unstarted, host):
     kindling, kubectl = unstarted.kindling.with_environment(LIBVIRT_DEFAULT_URI=host.uri), unstarted.kubectl

@@ -43,5 +43,14 @@ def writer(name, claim):
     return pod(name, pod_spec("echo precious >>/data/file; sleep 86400", mount, volumes=volumes))
 
 
+def service(name, app, port, **spec):
+    return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": {"selector": {"app": app}, "ports": [port]} | spec}
+
+
+def config_map(name, **data):
+    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": data}
+
+
 def is_ready(pod):
+    """Also takes a Node."""
     return any(condition["type"] == "Ready" and condition["status"] == "True" for condition in pod["status"].get("conditions", []))

@@ -3,16 +3,18 @@
 import json
 import os
 import shutil
-import subprocess
-from contextlib import contextmanager
+import tomllib
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from commands import ROOT, log, run
+import tomli_w
+from commands import ROOT, run, started
 
 BINARY = ROOT / os.environ.get("KINDLING", "target/debug/kindling")
 # `kindling up` forwards this port of the workstation's loopback to the cluster's endpoint.
 API_PORT = 6443
+# A connection may lead to a node that has just lost its power.
+REQUEST_TIMEOUT_SECONDS = 75
 
 
 @dataclass(frozen=True)
@@ -33,17 +35,8 @@ class Kindling:
     def json_lines(self, *arguments, **options):
         return [json.loads(line) for line in self(*arguments, "--json", **options).stdout.splitlines()]
 
-    @contextmanager
     def started(self, *arguments):
-        """Yields the running process, whose `stdout` has both streams. The process is killed at the end."""
-        command = self._command(arguments)
-        log.info("$ %s &", " ".join(command))
-        streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
-        with subprocess.Popen(command, text=True, **streams, **self._options()) as process:
-            try:
-                yield process
-            finally:
-                process.kill()
+        return started(*self._command(arguments), **self._options())
 
     def copied_to(self, directory):
         """Returns a colleague's copy of the cluster directory."""
@@ -56,6 +49,13 @@ class Kindling:
     @property
     def cluster_file(self):
         return self.directory / "cluster.toml"
+
+    @property
+    def secrets_file(self):
+        return self.directory / "secrets.toml"
+
+    def set(self, settings):
+        set_keys(self.cluster_file, settings)
 
     def edit(self, old, new):
         """Replaces the only occurrence of `old` in the cluster file."""
@@ -75,20 +75,37 @@ class Kindling:
 
 @dataclass(frozen=True)
 class Kubectl:
-    """Runs `kubectl` with the cluster directory's administrator kubeconfig."""
+    """Runs `kubectl`, by default with the cluster directory's administrator kubeconfig."""
 
     network: Path
     program: Path
     kubeconfig: Path
     namespace: str = "default"
+    server: str = f"127.0.0.1:{API_PORT}"
+    flags: tuple = ()
+
+    @property
+    def command(self):
+        access = [f"--kubeconfig={self.kubeconfig}", f"--server=https://{self.server}", "--tls-server-name=kubernetes"]
+        return ["nsenter", f"--net={self.network}", self.program, *access, f"--namespace={self.namespace}", *self.flags]
 
     def __call__(self, *arguments, **options):
-        access = [f"--kubeconfig={self.kubeconfig}", f"--server=https://127.0.0.1:{API_PORT}", "--tls-server-name=kubernetes"]
-        command = ["nsenter", f"--net={self.network}", self.program, *access, f"--namespace={self.namespace}"]
-        return run(*command, *arguments, env=_environment(), **options)
+        return run(*self.command, *arguments, env=_environment(), **options)
+
+    def started(self, *arguments):
+        return started(*self.command, *arguments, env=_environment())
+
+    def in_namespace(self, namespace):
+        return replace(self, namespace=namespace)
 
     def json(self, *arguments):
-        return json.loads(self(*arguments, "--output=json").stdout)
+        return json.loads(self(*arguments, "--output=json", timeout=REQUEST_TIMEOUT_SECONDS).stdout)
+
+    def names(self, *arguments):
+        return {item["metadata"]["name"] for item in self.items(*arguments)}
+
+    def exec(self, pod, script, **options):
+        return self("exec", pod, "--", "sh", "-c", script, timeout=REQUEST_TIMEOUT_SECONDS, **options)
 
     def items(self, *arguments):
         """Returns the objects that `kubectl get` lists."""
@@ -98,6 +115,25 @@ class Kubectl:
         """Applies objects that are given as dictionaries or as YAML."""
         documents = [text if isinstance(text, str) else json.dumps(text) for text in objects]
         self("apply", "--filename=-", input="".join(f"---\n{text}\n" for text in documents))
+
+
+def read_toml(path):
+    return tomllib.loads(path.read_text())
+
+
+def set_keys(path, settings):
+    """Sets dotted keys in a TOML file, which loses its comments. `None` removes a key."""
+    document = read_toml(path)
+    for name, value in settings.items():
+        *parents, key = name.split(".")
+        table = document
+        for parent in parents:
+            table = table.setdefault(parent, {})
+        if value is None:
+            del table[key]
+        else:
+            table[key] = value
+    path.write_text(tomli_w.dumps(document, multiline_strings=True))
 
 
 def _environment():

@@ -1,4 +1,4 @@
-//! Several subnets, DHCP and dual stack in the cluster file and the seeds. `tests/cluster/ha routed` tests real nodes.
+//! Several subnets, DHCP and dual stack in the cluster file and the seeds. `tests/system/test_routed.py` tests real nodes.
 
 use std::fs;
 

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034  # shared with tests/cluster/ha
-# Tests each optional add-on by its effect. The image must be baked with the add-on in ADDONS=.
+# Tests the network policy add-on by its effect. The image must be baked with the add-on in ADDONS=.
 
 # shellcheck source=tests/lib/vm-node.sh
 . tests/lib/vm-node.sh
@@ -43,84 +43,6 @@ END
 }
 in_addon_pod() { timeout $((60 * slow)) "$bin/kubectl" --kubeconfig "$work/state/admin.conf" exec "$1" -- sh -c "$2"; }
 delete_addon_objects() { within "the test's $1 are deleted" 120 kubectl delete "$1" -l test=addons --timeout=15s; }
-
-top_shows() { kubectl top "$@" --no-headers | grep -E ' [1-9][0-9]*m .* [1-9][0-9]*Mi'; }
-
-# Scenario: `kubectl top` shows nodes and pods, and metrics-server verifies the kubelets. Needs ADDONS=metrics-server.
-addon_metrics() {
-    local node
-    enable_addon metrics-server
-    for node in "${nodes[@]}"; do within "kubectl top shows the usage of $node" 300 top_shows node "$node"; done
-    within "kubectl top shows the usage of a pod" 120 top_shows pod -n kube-system "kube-apiserver-${control_planes[0]}"
-    kubectl -n kube-system get deployment metrics-server -o json >"$work/metrics-server.json"
-    eventually "metrics-server has no insecure flag" 1 jq -e \
-        '.spec.template.spec.containers[0].args | any(contains("insecure")) | not' "$work/metrics-server.json"
-}
-
-# Scenario: A volume of the default StorageClass survives a power cut, and is deleted with its claim. Needs ADDONS=local-path.
-addon_local_path() {
-    local directory text=written-$RANDOM
-    enable_addon local-path
-    kubectl apply -f - >/dev/null <<'END'
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata: {name: data, labels: {test: addons}}
-spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 16Mi}}}
-END
-    start_addon_pod writer node1 data
-    eventually "an unprivileged user writes to the volume" 5 in_addon_pod writer "echo $text | dd of=/data/file conv=fsync"
-    directory=/var/mnt/local-path/$(kubectl get pvc data -o 'jsonpath={.spec.volumeName}')_default_data
-    eventually "the data is in /var/mnt/local-path" 1 inside node1 grep -x "$text" "$directory/file"
-    power off node1
-    power on node1
-    start_addon_pod reader node1 data
-    within "a new pod reads the data after the reboot" 60 in_addon_pod reader "grep -x $text /data/file"
-    delete_addon_objects pods,persistentvolumeclaims
-    within "the volume's directory is deleted" 300 inside node1 test ! -e "$directory"
-}
-
-service_responds_outside() { # SERVICE
-    local ip
-    ip=$(kubectl get service "$1" -o 'jsonpath={.status.loadBalancer.ingress[0].ip}') || return 1
-    echo "address: $ip"
-    [[ $ip == 10.0.[01].20[0-9] ]] && on_the_bridge curl -fsS --noproxy '*' --max-time 5 "http://$ip/" | grep -x "$1"
-}
-service_is_announced_by() { # SERVICE NODE
-    kubectl -n metallb-system get servicel2statuses -o json |
-        jq -e "[.items[].status | select(.serviceName == \"$1\") | .node] == [\"$2\"]"
-}
-
-# Scenario: LoadBalancer addresses of a worker and a control plane node respond from outside the nodes. Needs ADDONS=metallb.
-addon_metallb() {
-    local node
-    addon_is_listed metallb || set_key metallb.addresses '["10.0.0.200-10.0.0.209"]'
-    enable_addon metallb
-    for node in node1 "${control_planes[0]}"; do
-        start_addon_pod "lb-$node" "$node"
-        # With this traffic policy, only the pod's node may announce the address.
-        kubectl expose pod "lb-$node" --type LoadBalancer --port 80 --target-port 8080 \
-            --overrides '{"spec": {"externalTrafficPolicy": "Local"}}' >/dev/null
-        within "the Service lb-$node responds at an address from the pool" 300 service_responds_outside "lb-$node"
-        within "$node announces that address" 60 service_is_announced_by "lb-$node" "$node"
-    done
-    delete_addon_objects pods,services
-}
-
-# Scenario: In each of two subnets, only a node of that subnet announces a LoadBalancer address. Needs `routed` and ADDONS=metallb.
-addon_metallb_subnets() {
-    local ip name
-    set_key metallb.addresses "[$(printf '"10.0.%d.200-10.0.%d.209", ' 0 0 1 1)]"
-    enable_addon metallb
-    # MetalLB elects a node by a hash of the address, so several addresses are needed to elect a wrong one.
-    for ip in 10.0.{0,1}.20{1,2,3}; do
-        name=lb-${ip//./-}
-        start_addon_pod "$name" node1
-        kubectl expose pod "$name" --type LoadBalancer --port 80 --target-port 8080 --load-balancer-ip "$ip" >/dev/null
-        within "the Service at $ip responds" 300 service_responds_outside "$name"
-        [[ $ip != 10.0.0.* ]] || within "the only node of that subnet announces it" 60 service_is_announced_by "$name" master1
-    done
-    delete_addon_objects pods,services
-}
 
 # Scenario: Bootstraps with the last worker in QEMU, for addon_policies on a host whose kernel lacks nft_queue. Needs the disk.
 form_with_vm() {

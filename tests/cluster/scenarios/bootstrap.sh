@@ -24,38 +24,6 @@ bootstrap() {
     eventually "a second run of the agent changes nothing" 1 clean_second_run
 }
 
-# Scenario: Like `bootstrap`, but three seeds are gzipped MIME parts: alone, after a site's part, and before it.
-bootstrap_with_user_data() {
-    local node
-    need_packages cloud-init:cloud-init
-    printf '#cloud-config\nwrite_files:\n- {path: /etc/site.conf, content: site}\n' >"$work/site"
-    wrap_user_data "${nodes[0]}" user-data
-    wrap_user_data "${nodes[1]}" ../../site user-data
-    wrap_user_data "${nodes[2]}" user-data ../../site
-    bootstrap
-    for node in "${nodes[@]:1:2}"; do
-        eventually "$node has the site's file" 1 inside "$node" grep -qx site /etc/site.conf
-    done
-    for node in "${nodes[@]}"; do
-        eventually "$node serves the node API" 10 inside "$node" systemctl is-active --quiet kindling-api.service
-        eventually "cloud-init's files and logs on $node have no secret" 1 cloud_init_has_no_secret "$node"
-    done
-}
-wrap_user_data() { # NODE PART...
-    local directory=$work/seeds/$1 part options=()
-    for part in "${@:2}"; do options+=(--attach "$directory/$part:cloud-config"); done
-    cloud-init devel make-mime "${options[@]}" | gzip >"$directory/wrapped"
-    mv "$directory/wrapped" "$directory/user-data"
-    "$kindling" check "$directory/user-data"
-}
-cloud_init_has_no_secret() { # NODE
-    local found
-    # The node API's key stays on the node. It shows that the search works.
-    found=$(inside "$1" python3 -c "$(<tests/lib/find-secrets)" /etc/kindling/node-api.toml /var/lib/cloud /run/cloud-init /var/log/cloud-init.log) || return 1
-    echo "$found"
-    [[ $found == /etc/kindling/node-api.toml ]]
-}
-
 # The agent's next run imports an archive that was added to a node, and keeps only the unpacked layers.
 take_archive() {
     local archives=$work/state/nodes/master1/var/lib/kindling/images
@@ -71,24 +39,6 @@ archive_is_imported() {
     packed=$(inside master1 ctr --namespace k8s.io content ls | awk '$2 ~ /[MG]i?B$/')
     echo "packed beside containerd's snapshots: ${packed:-nothing}"
     [[ -z $packed ]]
-}
-
-# Scenario: Like `bootstrap`, but a control plane node loses power before etcd has recorded anything.
-form_blank() {
-    local first
-    beside=yes up --timeout 300 >"$work/first-up" 2>&1 &
-    first=$!
-    eventually "etcd has begun its log" 120 test -e "$(etcd_log master1)"
-    # Not SIGINT: a shell has its background commands ignore it. The machines go on by themselves.
-    kill "$first"
-    wait "$first" || true
-    if console_has master1 '\] init: done'; then fail "the power cut comes too late to show anything"; fi
-    say "power cut of master1, as if its etcd had recorded nothing yet"
-    power off master1
-    blank_etcd master1
-    power on master1
-    bootstrap
-    eventually "the empty etcd data was removed" 1 console_has master1 'removed incomplete files: .*the etcd write-ahead log was empty'
 }
 
 # Scenario: The last worker is a VM whose first boot has a full disk and a wrong clock. It reports each, and joins once they are fixed.

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154  # shared with tests/cluster/ha
-# Scenarios of tests/cluster/ha for compatibility with the released commits. tests/released/upgrade runs all but released_json.
+# Scenarios of tests/cluster/ha for compatibility with the released commits. tests/released/upgrade runs them.
 
 fixtures=agent/tests/data/released
 
@@ -149,13 +149,6 @@ live_key_paths() { # KINDLING
     touch "$source/$kernel"
     (cd "$source" && sha256sum "$kernel" >SHA256SUMS)
     on_the_bridge "$1" upgrade "$source" --dry-run "${access[@]}" --json | key_paths upgrade-plan
-}
-
-# Scenario: The JSON output has every key that the last release printed.
-released_json() {
-    within "kindling status --cluster finds nothing wrong" 120 status_is_well
-    live_key_paths "$kindling" | sort -u >"$work/key-paths"
-    eventually "no released JSON key is missing" 1 diff /dev/null <(sort -u "$fixtures"/*/live-keys.txt | comm -23 - "$work/key-paths")
 }
 
 record_nodes() {

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034  # shared with tests/cluster/ha
-# Tests the hardened profile by its effects. The scenario `harden` needs WITHOUT=profile.
+# Tests the hardened profile by its effects.
 
 . tests/lib/apply.sh
 
@@ -97,78 +97,4 @@ stop_secret_writer() { # [ALLOWED]
 }
 delete_secrets() { kubectl delete --raw /api/v1/namespaces/default/secrets >/dev/null; }
 
-# Scenario: The encryption key is rotated while a client writes Secrets.
-rotate_key() {
-    kubectl create secret generic before --from-literal password=canary-in-a-snapshot
-    expect "a snapshot is taken" 0 snapshot fetch before.db
-    eventually "it does not show the Secret" 1 test "$(grep -ac canary-in-a-snapshot "$work/before.db")" = 0
-    cp -p "$work/secrets.toml" "$work/outdated.toml"
-    start_secret_writer
-    follow_manual security "Rotate the encryption key"
-    stop_secret_writer
-    eventually "etcd holds every Secret under the new key" 1 secrets_are_stored_with "$(newest_key)"
-    expect_no_difference
-    expect "the rollout stays finished" 0 rollout status
-}
-
-# Scenario: After `rotate_key`, the previous secrets file is refused, and the snapshot from before the rotation is restored.
-restore_old_key() {
-    expect "the previous secrets file is refused" 78 apply --cluster --yes --secrets outdated.toml
-    output_has "lacks the cluster's current encryption key"
-
-    eventually "the snapshot is restored" 1 exits_with 0 restore before.db --yes
-    within "its Secret is readable" 60 kubectl_says "$(printf canary-in-a-snapshot | base64)" get secret before -o yaml
-    eventually "the restore has rewritten it with the current key" 1 secrets_are_stored_with "$(newest_key)"
-    within "the cluster is healthy" 300 on_workstation kindling status
-    expect_no_difference
-    delete_secrets
-}
-
 RESTART_ERRORS='refused|connection reset|EOF|[Tt]ime|deadline|connection lost|GOAWAY|[Ff]orbidden|shutting down|unable to handle|leader changed'
-
-# Scenario: A running cluster with kubeadm's defaults gets the hardened profile, while a client writes Secrets.
-harden() {
-    kubectl create secret generic before --from-literal password=canary-at-rest
-    eventually "the Secrets are not encrypted" 1 secrets_are_stored_with plaintext
-    start_secret_writer
-    set_key security.profile '"hardened"'
-    show_and_apply 'api_server_args.audit-log-path' 'encryption.write_key' 'drain +kubelet.seccompDefault' 'an additional rollout'
-    stop_secret_writer "$RESTART_ERRORS"
-    hardened
-    delete_secrets
-}
-
-# Scenario: The hardened profile is removed from a running cluster, which decrypts its Secrets.
-unharden() {
-    kubectl create secret generic before --from-literal password=canary-at-rest
-    sed -i -E '/^(security\.)?profile = /d; /^\[security\]/d' "$work/cluster.toml"
-    show_and_apply 'encryption.keys' 'security.kubelet_certificates: true -> false'
-    eventually "the Secrets are decrypted" 1 secrets_are_stored_with plaintext
-    eventually "the API server still reaches the kubelets" 5 kubelet_has node1 '.serverTLSBootstrap | not'
-    delete_secrets
-}
-
-# Scenario: A worker that no other seed lists joins with `render --node`. It gets its certificate, and its token is deleted.
-hardened_join() {
-    expect "the seed is rendered" 0 render --node node2
-    power new-disk node2
-    within "the worker is ready" 400 on_workstation kindling node status node2
-    eventually "the API server verifies its kubelet" 5 kubelet_has node2 .serverTLSBootstrap
-    within "its token is deleted" 60 has_no_token
-}
-
-# Scenario: A control plane node is replaced while the secrets file has a key that has not been applied. It writes with the cluster's key.
-hardened_replace() {
-    local key
-    key=$(newest_key)
-    power off master3
-    expect "a key is added" 0 secrets rotate-encryption-key
-    expect "the seed is rendered during the failover" 0 render --node master3
-    output_has 'created in the cluster'
-    power new-disk master3
-    eventually "the node becomes ready" 1 on_workstation kindling status --watch 10m
-    eventually "its API server stores a Secret" 5 api_at "${address[master3]}:6443" create secret generic replaced
-    eventually "the other API servers can read it" 1 secrets_are_stored_with "$key"
-    within "the node's token is deleted" 60 has_no_token
-    delete_secrets
-}

@@ -150,7 +150,7 @@ new_worker_waits() {
     local next file=$work/state/state.json
     next=$(<"$UPDATE_FROM/../version")
     version=v${next%%-*} take_version
-    render_for node2 on_the_bridge
+    on_the_bridge "$kindling" render --cluster "$work/cluster.toml" --secrets "$work/secrets.toml" --out "$work/seeds" --node node2 "${way[@]}"
     # `kindling up` has one image for all machines: the new one while this disk is made, and later boots find it in a slot.
     cp "$file" "$work/state.json"
     jq --arg tree "$(realpath "$UPDATE_FROM/../tree")" '.plan.image = $tree' "$work/state.json" >"$file"

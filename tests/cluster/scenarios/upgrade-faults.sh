@@ -154,18 +154,6 @@ manual_edits() {
     done
 }
 
-# Scenario: The plan of a patch upgrade reports an operator's edit, but none of Kindling's own settings.
-edit_warnings() {
-    local source=$work/next-patch minor=${version%.*} kernel
-    kernel=kindling_${minor#v}.99-991231.0000-0000000.efi
-    mkdir -p "$source"
-    (cd "$source" && touch "$kernel" && sha256sum "$kernel" >SHA256SUMS)
-    kubectl -n kube-flannel patch configmap kube-flannel-cfg --patch '{"data": {"edited": "yes"}}'
-    upgrade_command "$source" --dry-run --json | jq -r '.warning_details[] | select(.reason | endswith("-edit-lost")) | .message' >"$work/edits"
-    eventually "the plan reports only that edit" 1 diff <(echo 'kube-flannel/kube-flannel-cfg: edited') <(sed 's/.* fields of //' "$work/edits")
-    kubectl -n kube-flannel patch configmap kube-flannel-cfg --patch '{"data": {"edited": null}}'
-}
-
 flannel_is_outdated() { kubectl -n kube-flannel get daemonset kube-flannel-ds -o json | jq -e ".metadata.labels | has(\"outdated\") == $1"; }
 
 # Scenario: flannel is made to look as if an earlier image had applied another manifest. Run it before an upgrade.

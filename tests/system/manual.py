@@ -1,0 +1,31 @@
+"""Runs the manual's commands as they are written."""
+
+import os
+import re
+import shlex
+import textwrap
+
+from commands import ROOT, run
+from workstation import BINARY
+
+
+def blocks(page, heading, language="sh"):
+    """Returns the code blocks between a heading and the next one."""
+    text = (ROOT / "docs" / f"{page}.md").read_text().partition(f"# {heading}\n")[2].partition("\n##")[0]
+    found = [textwrap.dedent(block) for block in re.findall(rf"```{language}\n(.*?) *```", text, re.DOTALL)]
+    assert found, f"docs/{page}.md has no {language} block under the heading {heading}"
+    return found
+
+
+def follow(cluster, page, heading, block=None):
+    """Runs a section's commands, or only those of the block with this index, and returns their output."""
+    found = blocks(page, heading)
+    programs = cluster.work / "bin"
+    if not programs.exists():
+        programs.mkdir()
+        (programs / "kindling").symlink_to(BINARY)
+        (programs / "kubectl").write_text(f'#!/bin/sh\nexec {shlex.join(map(str, cluster.kubectl.command))} "$@"\n')
+        (programs / "kubectl").chmod(0o755)
+    shell = ["nsenter", f"--net={cluster.kindling.network}", "bash", "-eo", "pipefail", "-c"]
+    environment = {"PATH": f"{programs}:{os.environ['PATH']}", "HOME": str(cluster.work)}
+    return run(*shell, "".join(found) if block is None else found[block], cwd=cluster.directory, env=environment, timeout=2400).output
