@@ -8,7 +8,7 @@ is_first_run() { ! compgen -G "${KINDLING_CACHE:-.cache}/image/*/base-*" >/dev/n
 
 # Prints the requirements and the duration, then exits with every unmet requirement.
 # The arguments are the disk space of the first run, the duration with warm caches, and the time that the first run adds.
-check_prerequisites() { # COMMAND COLD-GB MINUTES COLD-MINUTES
+check_prerequisites() { # COMMAND COLD-GB MINUTES COLD-MINUTES [FURTHER-CHECK]
     local gigabytes=$2 minutes=$3 first='' problems
     if is_first_run; then minutes=$(($3 + $4)) first=' first'; else gigabytes=$((gigabytes / 3 > WARM_DISK_GB ? gigabytes / 3 : WARM_DISK_GB)); fi
     echo "\`$1\` needs root, Rust, Go and $gigabytes GB of disk space, and installs missing Debian packages."
@@ -18,6 +18,7 @@ check_prerequisites() { # COMMAND COLD-GB MINUTES COLD-MINUTES
         command -v apt-get >/dev/null || echo "apt-get is missing: use a Debian or Ubuntu host"
         image/cargo --version 2>&1 >/dev/null || true
         tests/kubernetes/build --check 2>&1 | sed 's|^tests/kubernetes/build: ||' || true
+        "${5:-true}" 2>&1 || true
         disk_problem . "$gigabytes"
         disk_problem "${KINDLING_CACHE:-.cache}" "$gigabytes"
     )
