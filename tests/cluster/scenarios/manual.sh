@@ -17,6 +17,8 @@ manual() {
     manual_new_disks
     manual_removal
     manual_secrets
+    # These need a hypervisor; the suite `deploy` runs them.
+    manual_commands nodes | grep -E '^nodes\|(2\. Deploy it|Replace a node)\|' >>"$work/followed"
     eventually "every command of the three pages has been run" 1 all_commands_were_run nodes backup-and-restore certificates-and-secrets
 }
 
@@ -78,11 +80,13 @@ has_no_secret() { # DIRECTORY
 
 manual_credentials() {
     local follower admin=(--credential operators/on-call.pem)
-    follow_manual certificates-and-secrets "Give a colleague access"
+    follow_manual team "Give a colleague access"
+    eventually "an admin is added" 1 on_workstation kindling operator add on-call --role admin
+    cp "$work/last" "$work/added"
     eventually "a viewer cannot reboot a node" 1 fails_with 'needs the role admin' kindling reboot --direct node1 --yes --credential operators/auditor.pem
     eventually "a viewer cannot read Secrets" 1 fails_with Forbidden kubectl --kubeconfig operators/auditor.conf get secret canary
     eventually "an admin can" 1 on_workstation kubectl --kubeconfig operators/on-call.conf get secret canary
-    kubectl create rolebinding extra --clusterrole admin --user "$(grep -o 'kindling:operator:on-call:[a-z0-9]*' "$work/section")"
+    kubectl create rolebinding extra --clusterrole admin --user "$(grep -o 'kindling:operator:on-call:[a-z0-9]*' "$work/added")"
 
     on_workstation timeout 300 kindling node logs master2 --unit kindling-api --follow "${admin[@]}" >"$work/stream" 2>&1 &
     follower=$!
@@ -94,7 +98,7 @@ manual_credentials() {
     eventually "every collector works" 1 test "$(grep -c '^kindling_collector_success.* 1$' "$work/printed")" = 5
     eventually "promtool accepts them" 1 promtool check metrics <"$work/printed"
 
-    follow_manual certificates-and-secrets "Revoke a credential"
+    follow_manual team "Revoke a credential"
     eventually "the open log stream is closed" 3 grep 'has been revoked' "$work/stream"
     wait "$follower" && fail "the revoked stream reported success"
     eventually "the nodes refuse the credential" 1 fails_with 'has been revoked' kindling node status "${admin[@]}"
@@ -165,7 +169,7 @@ manual_quorum_loss() {
     cat "$work/last"
     eventually "the cluster has the snapshot's data" 15 has_only before-the-snapshot after-the-snapshot
 
-    follow_manual nodes "Replace a node"
+    follow_manual nodes "Replace a node on another platform"
     on_workstation kindling render --node master2 >/dev/null
     power new-disk master2 master3
     eventually "the replaced members become ready" 1 on_workstation kindling status --watch 10m
@@ -187,7 +191,7 @@ manual_new_disks() {
 
 manual_removal() {
     echo "$NEW_NODE" >>"$work/cluster.toml"
-    follow_manual nodes "2. Apply the file"
+    follow_manual nodes "Add a node on another platform"
     power new-disk node4
     eventually "a running node is not taken for dead" 1 fails_with 'the node is running' kindling node remove master3 --gone --yes
     power off master3
@@ -208,6 +212,12 @@ manual_secrets() {
         "Recover a lost secrets.toml"; do
         follow_manual certificates-and-secrets "$heading"
     done
+    mv "$work/secrets.toml" "$work/own.toml"
+    mv "$work/encrypted/secrets.toml.age" "$work/"
+    follow_manual certificates-and-secrets "Edit an encrypted file"
+    mv "$work/secrets.toml.age" "$work/encrypted/"
+    mv "$work/own.toml" "$work/secrets.toml"
+    eventually "the file that age has encrypted opens" 1 on_workstation env --chdir encrypted kindling render --age-identity ../identity.txt
     rm "$work/seeds/admin.pem"
     render
     eventually "the recovered secrets still give access to the nodes" 1 on_workstation kindling node disk master1 node1
