@@ -95,7 +95,7 @@ manual_credentials() {
     eventually "an Event shows it too" 1 prints 'SnapshotTaken.*requested by on-call' kubectl --kubeconfig seeds/admin.conf describe node master2
     eventually "a viewer scrapes the metrics" 1 prints '^kindling_snapshot_copied_timestamp_seconds [1-9]' \
         curl -fsS --cert operators/auditor.pem --cacert operators/auditor.pem "https://${address[master2]}:6440/metrics"
-    eventually "every collector works" 1 test "$(grep -c '^kindling_collector_success.* 1$' "$work/printed")" = 5
+    eventually "every collector works" 1 test "$(sed -n 's/^kindling_collector_success.* //p' "$work/printed" | sort -u)" = 1
     eventually "promtool accepts them" 1 promtool check metrics <"$work/printed"
 
     follow_manual team "Revoke a credential"
