@@ -11,7 +11,7 @@ timed() { # NAME ARGUMENT...
 
 # Scenario: The time to apply a new or changed manifest.
 time_manifest() {
-    echo "{apiVersion: v1, kind: ConfigMap, metadata: {name: timed}, data: {value: '$SECONDS'}}" >"$work/timed.yaml"
+    printf -- '---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: timed}, data: {value: "%s"}}\n' "$SECONDS" >"$work/timed.yaml"
     set_key manifests '[{ source = "timed.yaml", mode = "sync" }]'
     timed manifest apply --cluster --yes
     eventually "the object has the new value" 1 kubectl diff -f "$work/timed.yaml"
