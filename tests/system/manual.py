@@ -9,11 +9,13 @@ from commands import ROOT, run
 from workstation import BINARY
 
 
-def blocks(page, heading, language="sh"):
-    """Returns the code blocks between a heading and the next one."""
-    text = (ROOT / "docs" / f"{page}.md").read_text().partition(f"# {heading}\n")[2].partition("\n##")[0]
+def blocks(page, heading=None, language="sh"):
+    """Returns the code blocks of a page, or only those between a heading and the next one."""
+    text = (ROOT / "docs" / f"{page}.md").read_text()
+    if heading:
+        text = text.partition(f"# {heading}\n")[2].partition("\n##")[0]
     found = [textwrap.dedent(block) for block in re.findall(rf"```{language}\n(.*?) *```", text, re.DOTALL)]
-    assert found, f"docs/{page}.md has no {language} block under the heading {heading}"
+    assert found, f"docs/{page}.md has no {language} block under {heading or 'any heading'}"
     return found
 
 

@@ -10,17 +10,14 @@ from contextlib import contextmanager
 from dataclasses import replace
 
 import pytest
-from commands import ROOT, eventually, run
+from commands import eventually, run
+from manual import blocks
 from workloads import pod_spec, workload
 from workstation import API_PORT, BINARY
 
 ADDRESS = "10.0.0.200"
 NAMES = ["shop.example.org", "www.example.org"]
 REQUESTS_PER_SECOND = 10
-
-
-def blocks(page, language):
-    return [textwrap.dedent(text) for text in re.findall(rf"```{language}\n(.*?) *```", (ROOT / "docs" / page).read_text(), re.DOTALL)]
 
 
 class Shell:
@@ -56,7 +53,7 @@ class Shell:
 
 def share_the_cluster(cluster, home):
     """Returns the shells of two administrators, who have each logged in before they pull."""
-    share, login, add_viewer, *_ = blocks("team.md", "sh")
+    share, login, add_viewer, *_ = blocks("team")
     remote, keys = home / "remote.git", {}
     for name in ("alice", "bob"):
         run("age-keygen", "--output", home / f"{name}.key")
@@ -75,13 +72,13 @@ def share_the_cluster(cluster, home):
 
 
 def run_the_application(cluster, shell):
-    *steps, fetch, back_up, restore = blocks("first-application.md", "sh")
-    addons, table = blocks("first-application.md", "toml")[0].split("\n\n")
+    *steps, fetch, back_up, restore = blocks("first-application")
+    addons, table = blocks("first-application", language="toml")[0].split("\n\n")
     shell.kindling.edit('addons = ["flannel"]', addons)
     shell.kindling.append(table)
     for step in steps:
         shell(step)
-    [expected] = blocks("first-application.md", "text")
+    [expected] = blocks("first-application", language="text")
     assert shell(fetch).stdout == expected
     shell(back_up)
     volume = shell("kubectl -n shop get persistentvolumeclaim shop -o jsonpath={.spec.volumeName}").stdout
@@ -145,8 +142,8 @@ def reboot_the_announcing_worker(cluster, shell):
 
 
 def run_the_pipeline(cluster, shell, home):
-    shell(blocks("team.md", "sh")[3])
-    [pipeline] = blocks("team.md", "yaml")
+    shell(blocks("team")[3])
+    [pipeline] = blocks("team", language="yaml")
     review, backup = (textwrap.dedent(text) for text in re.findall(r"run: \|\n((?: {10}.*\n)+)", pipeline))
     job = Shell(cluster, home, "job", home / "remote.git")
     (job.directory / "secrets.toml.age").unlink()
@@ -187,7 +184,7 @@ def diagnose(cluster, shell):
         assert probe(target, 1)["failure"]["stage"] == stage
     network = shell.kindling.json("node", "network", worker)["nodes"][0]["result"]
     assert network["resolvers"] == ["10.0.0.2"] and network["clock"]["in_container"]
-    debug = blocks("troubleshooting.md", "sh")
+    debug = blocks("troubleshooting")
     [debug] = [text.strip().replace("-it", "--attach") for text in debug if "kubectl -n kube-system debug" in text]
     assert "curl" in shell(f"{debug} sh -c 'sleep 3; curl --version'").stdout
     assert "PodSecurity" in shell(debug.replace("kube-system", "default"), exit=1).stderr
@@ -195,7 +192,7 @@ def diagnose(cluster, shell):
 
 def remove_a_colleague(shell, colleague, key):
     colleague("git pull --rebase && kubectl get nodes && kindling node status")
-    shell(blocks("team.md", "sh")[-1], COLLEAGUE=colleague.name, COLLEAGUES_KEY=key)
+    shell(blocks("team")[-1], COLLEAGUE=colleague.name, COLLEAGUES_KEY=key)
     colleague("git pull --rebase")
     colleague('age --decrypt --identity "$KINDLING_AGE_IDENTITY" --output /dev/null secrets.toml.age', exit=1)
     colleague.kindling("operator", "login", colleague.name, exit=78)
