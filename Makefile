@@ -111,20 +111,16 @@ check-kvm: ## Fail unless QEMU can use KVM
 	@. tests/lib/kvm.sh; kvm_works || { echo "KVM is not usable: /dev/kvm must be readable and writable, and the CPU needs vmx or svm" >&2; exit 1; }
 
 .PHONY: matrix
-matrix: test-build ## Test each supported Kubernetes minor version in nspawn containers (power cut, control plane node loss, certificate renewal) and print a table (root)
-	tests/cluster/matrix $(VERSIONS)
+matrix: test-build ## Bootstrap each supported Kubernetes minor version, or VERSIONS="v1.36.3 ...", and restore a snapshot (root)
+	tests/system/run tests/system/test_versions.py
 
 .PHONY: chaos
-chaos: test-tree ## Bootstrap N=3 clusters in nspawn containers under random faults, with random seeds starting at SEED=1 (root)
-	tests/cluster/chaos $(or $(N),3) $(or $(SEED),1)
+chaos: test-build ## Bootstrap N=3 clusters in nspawn containers under random faults, with random seeds starting at SEED=1 (root)
+	N=$(or $(N),3) SEED=$(or $(SEED),1) tests/system/run tests/system/test_chaos.py
 
 .PHONY: life
-life: test-tree ## Run STEPS=15 random operations on a hardened cluster for each of SEEDS="1 2 3", checked against a model (root)
-	tests/cluster/life $(SEEDS)
-
-.PHONY: e2e-formation
-e2e-formation: test-tree ## Test cluster bootstrap in nspawn containers with a network partition at each step, late nodes and replaced disks (root)
-	tests/cluster/formation $(PROOFS)
+life: test-build ## Run STEPS=15 random operations on a hardened cluster for each of SEEDS="1 2 3", checked against a model (root)
+	SEEDS="$(or $(SEEDS),1 2 3)" tests/system/run tests/system/test_life.py -k $(if $(REPLAY),replay,seed)
 
 .PHONY: fuzz
 fuzz: ## Fuzz every parser for one minute: READERS="cluster pem" SECONDS_EACH=60

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154  # set by the reader
-# A real cluster under test: what tests/cluster/e2e and tests/cluster/ha share. A script that sources this sets `work`, `kindling` and `driver`.
+# A real cluster for the demo and the conformance run. A script that sources this sets `work`, `kindling` and `driver`.
 # KUBERNETES_VERSION= names another version than the default of tests/kubernetes/build, TEST_IMAGE= the folder of its image.
 
 # The tests' addresses may exist outside their network namespace, so `kindling render` must not probe the endpoint from here.
@@ -9,7 +9,7 @@ export KINDLING_NO_ENDPOINT_CHECK=1
 image=${TEST_IMAGE:-build/image/test}
 folder=$(tests/kubernetes/build)
 bin=$folder/bin
-# shellcheck disable=SC2034  # tests/cluster/ha reads it
+# shellcheck disable=SC2034  # for the reader
 version=$(<"$folder/VERSION")
 
 # Emulated machines need minutes for what takes seconds elsewhere: the number of tries and each deadline are multiplied by this.
@@ -17,9 +17,6 @@ slow=1
 # shellcheck source=tests/lib/kvm.sh
 . tests/lib/kvm.sh
 if [[ $driver == qemu ]] && ! kvm_works; then slow=5; fi
-
-# Set where the cluster has a single node, so that no Service can lead to a pod of another one.
-alone=
 
 passed=0
 ended=unknown
@@ -69,31 +66,9 @@ within() { # WHAT SECONDS COMMAND...
 }
 too_late() { ((SECONDS >= end)); }
 
-# Succeeds if the command succeeds, and no line of its output matches. `test -z "$(COMMAND)"` would pass if the command fails.
-output_lacks() { # REGEX COMMAND...
-    local output
-    output=$("${@:2}") && ! grep -E "$1" <<<"$output"
-}
-
 # A server on every node, see workload.yaml; what follows asks them.
-workload() {
-    if [[ ${RUNTIME-} != crio ]]; then
-        kubectl apply -f tests/lib/workload.yaml
-    else
-        # Its images are pulled.
-        sed 's/imagePullPolicy: Never/imagePullPolicy: IfNotPresent/' tests/lib/workload.yaml | kubectl apply -f -
-    fi
-}
+workload() { kubectl apply -f tests/lib/workload.yaml; }
 web_pod() { kubectl get pods -l app=web --field-selector "spec.nodeName=$1,status.phase=Running" -o name; }
-
-# One of them runs on each of these nodes, and nowhere else.
-workload_runs() {
-    local got want
-    got=$(kubectl get pods -l app=web -o jsonpath='{range .items[?(@.status.phase=="Running")]}{.spec.nodeName}{"\n"}{end}' | sort)
-    want=$(printf '%s\n' "$@" | sort)
-    echo "$got"
-    [[ $got == "$want" ]]
-}
 
 # From a pod of each of these nodes the Service's name leads to a pod of another node: the cluster's DNS, the Service and the
 # network between nodes in one. Each answer is any of the pods', and one question of ten may be lost: with half of cluster
@@ -107,17 +82,11 @@ names_lead_elsewhere() {
         answers=$(timeout $((75 * slow)) "$bin/kubectl" --kubeconfig "$work/state/admin.conf" exec "$pod" -- \
             sh -c "for n in 1 2 3 4 5 6 7 8 9 10; do timeout $((5 * slow)) wget -qO- http://web/; done")
         echo "from $node: ${answers//$'\n'/ }"
-        if (($(grep -c . <<<"$answers") < 9)) || { [[ -z $alone ]] && ! grep -vx "$node" <<<"$answers" | grep -q .; }; then
+        if (($(grep -c . <<<"$answers") < 9)) || ! grep -vx "$node" <<<"$answers" | grep -q .; then
             tell_of "$pod"
             return 1
         fi
     done
-}
-
-expect_pods_and_dns() {
-    eventually "the test workload is created" 15 workload
-    eventually "a test pod runs on each node" 90 workload_runs "${nodes[@]}"
-    within "a pod on each node reaches a Service by its name" 120 names_lead_elsewhere "${nodes[@]}"
 }
 
 # Why a pod does not do what it should.
@@ -135,24 +104,6 @@ show_names() {
     within "from each node the name of a Service, web, leads to a pod of another one" 180 names_lead_elsewhere "${all[@]}"
     cat "$work/last"
     kubectl delete -f tests/lib/workload.yaml --wait=false >/dev/null
-}
-
-# What goes through the kubelet of each of these nodes: logs, attach and port-forward; exec is above.
-kubelets_stream() {
-    local node
-    for node in "$@"; do
-        tests/lib/streams "$slow" "$node" "$(web_pod "$node")" "$bin/kubectl" --kubeconfig "$work/state/admin.conf" || return 1
-    done
-}
-
-# The pods of cluster DNS run on as many nodes as there can be: one that dies leaves the other. One that is about to go does
-# not count.
-names_are_spread() {
-    local got
-    got=$(kubectl -n kube-system get pods -l k8s-app=kube-dns -o jsonpath='{range .items[?(@.status.phase=="Running")]}{.spec.nodeName}{" "}{.metadata.deletionTimestamp}{"\n"}{end}')
-    got=$(sed -n 's/ $//p' <<<"$got")
-    echo "$got"
-    [[ $(sort -u <<<"$got" | wc -l) == 2 ]]
 }
 
 # Prints what explains a failure: nodes, pods, events, and the ends of the machines' logs.
@@ -208,8 +159,6 @@ cleanup() {
     exit "$code"
 }
 
-console_has() { grep -aqE "$2" "$work/state/nodes/$1/console.log"; }
-
 # With `beside` set, kindling replaces the shell in the background, so that `kill` ends kindling itself.
 beside=
 up() {
@@ -236,19 +185,6 @@ begin() {
 take_version() { sed -i "s/^kubernetes = .*/kubernetes = \"$version\"/" "$work/cluster.toml"; }
 
 render() {
-    "${RELEASED_KINDLING:-$kindling}" render --cluster "$work/cluster.toml" --secrets "$work/secrets.toml" --out "$work/seeds" >"$work/rendered"
+    "$kindling" render --cluster "$work/cluster.toml" --secrets "$work/secrets.toml" --out "$work/seeds" >"$work/rendered"
 }
 
-# Has a script run in the background of a node's first boot, from early on; the seed becomes a CD, which is as good.
-at_first_boot() {
-    local folder=$work/seeds/$1 script
-    # The image's cloud-init runs no commands, unless a seed names the module too.
-    echo 'cloud_init_modules: [bootcmd, write-files, set_hostname, users-groups]' >>"$folder/user-data"
-    script=$(cat)
-    # shellcheck disable=SC2016
-    jq -nc --arg script "$script" '["sh", "-c", "[ ! -e /var/lib/staged ] || exit 0; touch /var/lib/staged; sync
-        cat >/run/staged.sh <<\"END\"\n" + $script + "\nEND\nsystemd-run --no-block --unit=staged sh /run/staged.sh"]' |
-        sed '1i bootcmd:' | sed '2s/^/- /' >>"$folder/user-data"
-    (cd "$folder" && xorriso -as mkisofs -quiet -V CIDATA -J -r -o seed.new meta-data network-config user-data)
-    mv "$folder/seed.new" "$folder/seed.img"
-}

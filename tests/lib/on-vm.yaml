@@ -3,7 +3,7 @@ apiVersion: v1
 kind: Pod
 metadata: {name: on-vm, namespace: kube-system}
 spec:
-  nodeName: node1
+  nodeName: w1
   hostPID: true
   hostNetwork: true
   priorityClassName: system-node-critical

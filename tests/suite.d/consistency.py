@@ -2,76 +2,31 @@
 
 import os
 import re
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 from table import BENCH, BUDGET_MINUTES, TIERS, Invalid, Suite, expected_minutes, included_tiers, select
 
 PAGE = Path("tests/SUITES.md")
-TOPOLOGIES = Path("tests/cluster/topologies")
-MATRIX = Path("tests/cluster/matrix")
 # Executables in tests/ that other tests call.
 HELPERS = re.compile(
-    r"tests/(run|suite|ubuntu/archive|lib/.*|.*\.d/.*|kubernetes/(?!check-).*|.*/(build|build-vcsim|pin|proxmox-mock|boot-release)|disk/upgrade)"
+    r"tests/(run|suite|ubuntu/archive|lib/.*|.*\.d/.*|kubernetes/(?!check-).*|.*/(build|build-vcsim|pin|proxmox-mock|boot-release))"
 )
 
 
-def scenario_files(suite):
-    if "tests/cluster/upgrade qemu" in suite.command:
-        return [Path("tests/disk/upgrade")]
-    if "tests/disk/day-two" in suite.command:
-        return [Path("tests/disk/day-two")]
-    if "tests/cluster/getting-started" in suite.command:
-        return [Path("tests/cluster/getting-started")]
-    return sorted(Path("tests/cluster/scenarios").glob("*.sh"))
-
-
-def defined_in(files):
-    return {(str(file), name) for file in files for name in re.findall(r"^# Scenario: .*\n(\w+)\(", file.read_text(), re.MULTILINE)}
-
-
-def scenario_problems(suites):
-    # tests/cluster/life passes the steps to this one.
-    listed = {("tests/cluster/scenarios/life.sh", "life")}
-    for suite in suites:
-        available = defined_in(scenario_files(suite))
-        listed |= {(file, name) for file, name in available if name in suite.scenarios}
-        for name in suite.scenarios.keys() - {name for _, name in available}:
-            yield f"[{suite.name}] has the unknown scenario {name}"
-    everywhere = [*Path("tests/cluster/scenarios").glob("*.sh"), *filter(Path.is_file, Path("tests/disk").iterdir())]
-    for file, name in sorted(defined_in(everywhere) - listed):
-        yield f"{file}: no suite runs the scenario {name}; add it to one"
-
-
 def file_problems(suites):
-    words = {word for suite in suites for word in re.split(r"[\s;()]+", suite.command_line())}
+    words = {word for suite in suites for word in re.split(r"[\s;():]+", suite.command_line())}
     for path in sorted(Path("tests").rglob("*")):
         is_test = path.is_file() and os.access(path, os.X_OK) and "target" not in path.parts and not HELPERS.fullmatch(str(path))
         if is_test and str(path) not in words:
             yield f"{path}: no suite runs this test; add one"
     # One suite selects all tests of the default topology.
     for path in sorted(Path("tests/system").glob("test_*.py")):
-        if "mark.topology" in path.read_text() and str(path) not in words and f'"{path.stem}"' not in MATRIX.read_text():
+        if "mark.topology" in path.read_text() and str(path) not in words:
             yield f"{path}: no suite runs the tests with the marker `topology`; add one"
     for word in sorted(words):
         if re.fullmatch(r"(tests|tools)/[\w./-]+", word) and not Path(word).exists():
             yield f"{word} does not exist"
-    for suite in suites:
-        if suite.topology and not (TOPOLOGIES / f"{suite.topology}.toml").exists():
-            yield f"[{suite.name}] has the unknown topology {suite.topology}"
-
-
-def matrix_problems(suites: list[Suite]) -> Iterator[str]:
-    # The docker rows are listed only if CRI_DOCKERD= has a value.
-    environment = os.environ | {"ROWS": "", "CRI_DOCKERD": "any"}
-    rows = set(subprocess.check_output([MATRIX, "--list"], env=environment, text=True).split())
-    values = [value for suite in suites for value in re.findall(r'ROWS=("[^"]*"|\S+)', suite.command_line())]
-    selected = {row for value in values for row in value.strip('"').split()}
-    for row in sorted(rows - selected):
-        yield f"no suite runs the matrix row {row}; add one"
-    for row in sorted(selected - rows):
-        yield f"a suite selects the unknown matrix row {row}"
 
 
 def reference_problems(suites):
@@ -101,10 +56,9 @@ def page(suites):
         if tier in BUDGET_MINUTES:
             total += f" of a budget of {BUDGET_MINUTES[tier]}{', including the tiers above' if tier != TIERS[0] else ''}"
         lines += ["", f"## Tier `{tier}`", "", f"{total}.", ""]
-        lines += ["| suite | seconds | proves | topology and scenarios | groups |", "|---|---|---|---|---|"]
+        lines += ["| suite | seconds | proves | groups |", "|---|---|---|---|"]
         for suite in (suite for suite in suites if suite.tier == tier):
-            scenarios = ": ".join(f"`{part}`" for part in (suite.topology, " ".join(suite.scenarios)) if part)
-            lines.append(f"| `{suite.name}` | {suite.expected_seconds} | {suite.proves} | {scenarios} | {', '.join(suite.groups)} |")
+            lines.append(f"| `{suite.name}` | {suite.expected_seconds} | {suite.proves} | {', '.join(suite.groups)} |")
     return "\n".join(lines) + "\n"
 
 
@@ -112,10 +66,10 @@ def check(suites, status):
     if os.environ.get("BLESS"):
         PAGE.write_text(page(suites))
         status.page.write_text(status.generated())
-    checks = (scenario_problems, file_problems, matrix_problems, reference_problems, budget_problems)
+    checks = (file_problems, reference_problems, budget_problems)
     errors = [*(error for problems in checks for error in problems(suites)), *status.problems()]
     if not PAGE.exists() or PAGE.read_text() != page(suites):
         errors.append(f"{PAGE} is outdated; run BLESS=1 tests/suite --check")
     if errors:
         raise Invalid("\n".join(errors))
-    print(f"{len(suites)} suites list every scenario and every test")
+    print(f"{len(suites)} suites list every test")

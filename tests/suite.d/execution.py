@@ -1,4 +1,4 @@
-"""Runs one suite, and enforces the time limit of each scenario."""
+"""Runs one suite, and enforces its time limit."""
 
 import contextlib
 import os
@@ -9,7 +9,7 @@ import subprocess
 import sys
 import time
 
-from results import Case
+from results import Outcome
 
 # How long a stopped test may take to remove its cluster.
 CLEANUP_SECONDS = 180
@@ -23,19 +23,13 @@ ENVIRONMENT = {"KINDLING_NO_ENDPOINT_CHECK": "1"}
 class Execution:
     def __init__(self, suite, directory):
         self.suite = suite
-        self.cases = []
         self.stop_reason = ""
         self.log = directory / f"{suite.name}.log"
-        # tests/lib/scenarios.sh appends a line for each step that has passed.
-        self.progress = directory / f"{suite.name}.progress"
-        self.progress.write_text("")
         self.printed = 0
-        self.step_started = time.monotonic()
 
     def run(self, cancelled, show_progress):
-        """Returns a result for each step. `cancelled` is an event that stops the suite."""
-        steps = self.suite.steps()
-        environment = os.environ | ENVIRONMENT | ({"RESULTS": str(self.progress.resolve())} if self.suite.scenarios else {})
+        """`cancelled` is an event that stops the suite."""
+        started, environment = time.monotonic(), os.environ | ENVIRONMENT
         environment["PYTEST_ADDOPTS"] = shlex.quote(f"--junitxml={self.log.with_suffix('.xml').resolve()}")
         # tests/system names a cluster's directory after it, so that two suites can use the same topology at once.
         environment["SUITE"] = self.suite.name if self.suite.parallel else ""
@@ -43,23 +37,14 @@ class Execution:
         with self.log.open("wb") as log:
             process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment, start_new_session=True)
         while process.poll() is None:
-            self.follow(steps)
             show_progress()
-            minutes = steps[min(len(self.cases), len(steps) - 1)][1]
             if cancelled.is_set():
                 self.stop(process, "interrupted")
-            elif time.monotonic() - self.step_started > minutes * 60:
-                self.stop(process, f"exceeded its limit of {minutes} minutes")
+            elif time.monotonic() - started > self.suite.minutes * 60:
+                self.stop(process, f"exceeded its limit of {self.suite.minutes} minutes")
             time.sleep(POLL_SECONDS)
-        if not self.stop_reason:
-            self.follow(steps)
         show_progress()
-        self.progress.unlink()
-        return self.finish(steps, process.returncode)
-
-    def follow(self, steps):
-        for name, _ in steps[len(self.cases) : self.progress.read_text().count("\n")]:
-            self.record(name, "passed")
+        return Outcome(*self.verdict(process.returncode), round(time.monotonic() - started, 1))
 
     def print_new_output(self):
         with self.log.open("rb") as log:
@@ -75,11 +60,6 @@ class Execution:
         text = title + "".join(filter(str.isprintable, line))
         print(f"{CLEAR_LINE}{text[: shutil.get_terminal_size().columns - 1]}", end="", flush=True)
 
-    def record(self, name, status, message=""):
-        now = time.monotonic()
-        self.cases.append(Case(name, status, round(now - self.step_started, 1), message))
-        self.step_started = now
-
     def stop(self, process, reason):
         self.stop_reason = reason
         for number in (signal.SIGTERM, signal.SIGKILL):
@@ -88,16 +68,11 @@ class Execution:
             with contextlib.suppress(subprocess.TimeoutExpired):
                 process.wait(CLEANUP_SECONDS)
 
-    def finish(self, steps, code):
-        remaining = [name for name, _ in steps[len(self.cases) :]]
+    def verdict(self, code):
+        """Returns the status and its reason."""
         last_line = self.log.read_text(errors="replace").strip().rpartition("\n")[2]
         if self.stop_reason or code:
-            status = "interrupted" if self.stop_reason == "interrupted" else "failed"
-            self.record(remaining.pop(0) if remaining else "cleanup", status, self.stop_reason or f"exited with {code}")
-        elif last_line.startswith("skipped: "):
-            self.record(remaining.pop(0) if remaining else "cleanup", "skipped", last_line.removeprefix("skipped: "))
-        elif not self.suite.scenarios:
-            self.record(remaining.pop(), "passed")
-        elif remaining:
-            self.record(remaining.pop(0), "failed", "the command ended without running this step")
-        return self.cases + [Case(name, "not run", 0, "an earlier step did not pass") for name in remaining]
+            return "interrupted" if self.stop_reason == "interrupted" else "failed", self.stop_reason or f"exited with {code}"
+        if last_line.startswith("skipped: "):
+            return "skipped", last_line.removeprefix("skipped: ")
+        return "passed", ""

@@ -19,15 +19,10 @@ NOT_XML = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]")
 
 
 @dataclass
-class Case:
-    name: str
+class Outcome:
     status: str
+    reason: str
     seconds: float
-    message: str = ""
-
-
-def status_of(cases):
-    return next((case.status for case in cases if case.status != "passed"), "passed")
 
 
 def source_digest():
@@ -84,33 +79,30 @@ def notes(directory, suite):
     return re.findall(r"^summary: (.*)", log, re.MULTILINE) + [f"{skipped} skipped; the log has the reasons"] * bool(skipped)
 
 
-def store(directory, suite, source, cases):
+def store(directory, suite, source, outcome):
     """`source` is None if a file changed during the run."""
-    result = {
-        "status": status_of(cases),
+    result = asdict(outcome) | {
         "source": source,
         "commit": clean_commit() if source else None,
         "binaries": binaries(),
         "finished": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()),
         "command": suite.command_line(),
-        "cases": [asdict(case) for case in cases],
     }
     (directory / f"{suite.name}.json").write_text(json.dumps(result, indent=2) + "\n")
     log = (directory / f"{suite.name}.log").read_text(errors="replace")
     # pytest writes its own file, with a case for each test.
     if not (report := directory / f"{suite.name}.xml").exists():
-        junit(suite, cases, log).write(report, encoding="utf-8", xml_declaration=True)
+        junit(suite, outcome, log).write(report, encoding="utf-8", xml_declaration=True)
 
 
-def junit(suite, cases, log):
-    root = ElementTree.Element("testsuite", name=suite.name, tests=str(len(cases)), time=f"{sum(case.seconds for case in cases):.1f}")
-    for case in cases:
-        element = ElementTree.SubElement(root, "testcase", classname=suite.name, name=case.name, time=str(case.seconds))
-        message = NOT_XML.sub("", case.message)
-        if case.status in ("failed", "interrupted"):
-            ElementTree.SubElement(element, "failure", message=message).text = NOT_XML.sub("", "\n".join(log.splitlines()[-LOG_LINES:]))
-        elif case.status != "passed":
-            ElementTree.SubElement(element, "skipped", message=message)
+def junit(suite, outcome, log):
+    root = ElementTree.Element("testsuite", name=suite.name, tests="1", time=str(outcome.seconds))
+    case = ElementTree.SubElement(root, "testcase", classname=suite.name, name=suite.name, time=str(outcome.seconds))
+    message = NOT_XML.sub("", outcome.reason)
+    if outcome.status == "skipped":
+        ElementTree.SubElement(case, "skipped", message=message)
+    elif outcome.status != "passed":
+        ElementTree.SubElement(case, "failure", message=message).text = NOT_XML.sub("", "\n".join(log.splitlines()[-LOG_LINES:]))
     root.set("failures", str(len(root.findall("*/failure"))))
     root.set("skipped", str(len(root.findall("*/skipped"))))
     return ElementTree.ElementTree(root)

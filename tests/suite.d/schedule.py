@@ -10,7 +10,6 @@ from pathlib import Path
 
 import results
 from execution import CLEAR_LINE, Execution
-from results import Case
 from table import Suite
 
 FAILED_LOG_LINES = 40
@@ -70,22 +69,17 @@ class Schedule:
         if self.verbose:
             print(f"{title}{suite.command_line()}", flush=True)
         self.running.append(title)
-        cases = execution.run(self.cancelled, show_progress)
+        outcome = execution.run(self.cancelled, show_progress)
         self.running.remove(title)
         # A file that is edited during the run may have been used by the suite.
         source = self.source if results.source_digest() == self.source else None
-        results.store(self.directory, suite, source, cases)
-        status = self.statuses[suite.name] = results.status_of(cases)
-        line = f"{title}{status:8}{duration(sum(case.seconds for case in cases)):>12}  {self.reason(suite, cases)}".rstrip()
+        results.store(self.directory, suite, source, outcome)
+        status = self.statuses[suite.name] = outcome.status
+        reason = outcome.reason or "; ".join(results.notes(self.directory, suite))
+        line = f"{title}{status:8}{duration(outcome.seconds):>12}  {reason}".rstrip()
         print(f"{CLEAR_LINE if has_progress_line else ''}{line}\n", end="", flush=True)
         if status == "failed" and not self.keep_going:
             self.cancelled.set()
-
-    def reason(self, suite: Suite, cases: list[Case]) -> str:
-        case = next((case for case in cases if case.status != "passed"), None)
-        if case:
-            return f"{suite.name}/{case.name}: {case.message}" if suite.scenarios else case.message
-        return "; ".join(results.notes(self.directory, suite))
 
     def summarize(self, seconds: float) -> int:
         # The logs follow all suites, because a CI system may keep only the last lines of a run.

@@ -80,7 +80,7 @@ class Status:
         for name in names:
             results.remove(directory, self.suites[name])
             (directory / f"{name}.log").write_text(f"skipped: {reason}\n")
-            results.store(directory, self.suites[name], results.source_digest(), [results.Case(name, "skipped", 0, reason)])
+            results.store(directory, self.suites[name], results.source_digest(), results.Outcome("skipped", reason, 0))
 
     def write(self) -> None:
         lines = [f"  {json.dumps(name)}: {json.dumps(self.entries[name])}" for name in self.suites if name in self.entries]
@@ -171,7 +171,7 @@ class Status:
 def entry_of(result: dict[str, Any]) -> dict[str, Any]:
     entry = {key: result[key] for key in ("status", "commit", "finished", "command")}
     entry["binaries"] = {name: digest[:12] for name, digest in result["binaries"].items()}
-    entry["seconds"] = round(sum(case["seconds"] for case in result["cases"]))
-    if case := next((case for case in result["cases"] if case["status"] != "passed"), None):
-        entry["reason"] = case["message"] if case["status"] == "skipped" else f"{case['name']}: {case['message']}"
+    entry["seconds"] = round(result["seconds"])
+    if result["reason"]:
+        entry["reason"] = result["reason"]
     return entry

@@ -13,7 +13,6 @@ TIERS = (*BUDGET_MINUTES, SOAK)
 BENCH = "bench"
 # This many suites with `parallel` run at once.
 JOBS = 2
-CLUSTER_COMMAND = "tests/cluster/ha"
 
 
 class Invalid(Exception):
@@ -26,10 +25,8 @@ class Suite:
     tier: str
     proves: str
     expected_seconds: int
+    command: str
     minutes: float = 120
-    command: str = CLUSTER_COMMAND
-    topology: str = ""
-    scenarios: dict = field(default_factory=dict)
     env: dict = field(default_factory=dict)
     groups: list = field(default_factory=list)
     parallel: bool = False
@@ -37,15 +34,11 @@ class Suite:
     def command_line(self):
         # Double quotes, so that a value may use the shell's substitutions.
         variables = [f"{name}={value}" if shlex.quote(value) == value else f'{name}="{value}"' for name, value in self.env.items()]
-        return " ".join(filter(None, [*variables, self.command, self.topology, *self.scenarios]))
-
-    def steps(self):
-        """Returns the name and the time limit in minutes of each test case."""
-        return [("setup", self.minutes), *self.scenarios.items()] if self.scenarios else [(self.name, self.minutes)]
+        return " ".join([*variables, self.command])
 
     def summary(self):
-        fields = {key: getattr(self, key) for key in ("name", "tier", "groups", "topology", "proves", "expected_seconds")}
-        return fields | {"command": self.command_line(), "minutes": dict(self.steps())}
+        fields = {key: getattr(self, key) for key in ("name", "tier", "groups", "proves", "expected_seconds", "minutes")}
+        return fields | {"command": self.command_line()}
 
 
 def load(path):
@@ -70,8 +63,6 @@ def load(path):
 def problems(suite):
     if suite.tier not in (*TIERS, BENCH):
         yield f"unknown tier; use {', '.join(TIERS)} or {BENCH}"
-    if suite.command == CLUSTER_COMMAND and not (suite.topology and suite.scenarios):
-        yield "add a command, or a topology and scenarios"
     if type(suite.expected_seconds) is not int or suite.expected_seconds < 1:
         yield "expected_seconds must be a positive integer"
 

@@ -11,26 +11,11 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 ROOT = Path(__file__).resolve().parents[2]
-# Runs its arguments as scenarios, through the library that the cluster tests use.
-SCENARIOS = """
-set -e
-. tests/lib/scenarios.sh
-say() { echo "$*"; }
-good() { :; }
-later() { :; }
-bad() { printf 'the \\033[1mcause\\n'; exit 3; }
-hangs() { sleep 600; }
-quits() { exit 0; }
-trap 'touch "$0.cleaned"' EXIT
-passed=0
-run_scenarios "$@"
-"""
 
 
 class Runner(unittest.TestCase):
     def setUp(self):
         self.work = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        (self.work / "scenarios").write_text(SCENARIOS)
         self.command = [ROOT / "tests/suite", "--table", self.work / "table", "--results", self.work]
         self.command += ["--record-file", self.work / "record", "--status-page", self.work / "page"]
 
@@ -39,14 +24,11 @@ class Runner(unittest.TestCase):
             table.write(f"[{name}]\ntier = '{tier}'\nproves = ''\nexpected_seconds = {seconds}\n")
             table.write(f"command = 'cd {self.work}; {command}'\n{more}\n")
 
-    def add_scenarios(self, scenarios):
-        self.add("cluster", f"cd {ROOT}; bash {self.work}/scenarios", more=f"scenarios = {{ {scenarios} }}")
-
     def run_suites(self, *arguments):
         return subprocess.run([*self.command, *arguments], capture_output=True, text=True, timeout=300, check=False)
 
-    def statuses(self, suite):
-        return {case["name"]: case["status"] for case in json.loads((self.work / f"{suite}.json").read_text())["cases"]}
+    def status(self, suite):
+        return json.loads((self.work / f"{suite}.json").read_text())["status"]
 
     def lines(self):
         return (self.work / "ran").read_text().split()
@@ -67,13 +49,12 @@ class Runner(unittest.TestCase):
         self.assertTrue(text.startswith("before\n") and text.endswith("|\n\nafter\n"), text)
         return [line.split("|")[3].strip() for line in text.splitlines() if line.startswith("| area")][1:]
 
-    def test_each_scenario_has_a_result_and_a_junit_case(self):
-        self.add_scenarios("good = 5, bad = 5, later = 5")
-        self.assertEqual(self.run_suites("cluster").returncode, 1)
-        self.assertEqual(self.statuses("cluster"), {"setup": "passed", "good": "passed", "bad": "failed", "later": "not run"})
-        junit = ElementTree.parse(self.work / "cluster.xml").getroot()
-        self.assertEqual([junit.get(key) for key in ("tests", "failures", "skipped")], ["4", "1", "1"])
-        self.assertIn("cause", junit.find("testcase[@name='bad']/failure").text)
+    def test_failure_has_a_junit_case_with_the_end_of_its_log(self):
+        self.add("bad", r'printf "the \033[1mcause"; exit 3')
+        self.assertEqual((self.run_suites("bad").returncode, self.status("bad")), (1, "failed"))
+        junit = ElementTree.parse(self.work / "bad.xml").getroot()
+        self.assertEqual([junit.get(key) for key in ("tests", "failures", "skipped")], ["1", "1", "0"])
+        self.assertIn("cause", junit.find("testcase/failure").text)
 
     def test_output_has_one_line_for_each_suite_then_the_end_of_the_failed_log_and_a_total(self):
         self.add("first", "seq 100; echo the cause; false")
@@ -85,20 +66,16 @@ class Runner(unittest.TestCase):
         self.assertFalse({"1", "unrelated"} & set(lines))
         self.assertIn("\nunrelated\n", self.run_suites("--verbose", "second").stdout)
 
-    def test_scenario_is_stopped_at_its_limit_and_cleans_up(self):
-        self.add_scenarios("good = 5, hangs = 0.02")
-        self.assertIn("cluster/hangs: exceeded its limit of 0.02 minutes", self.run_suites("cluster").stdout)
-        self.assertTrue((self.work / "scenarios.cleaned").exists())
-
-    def test_scenario_that_never_finished_fails_despite_exit_code_0(self):
-        self.add_scenarios("quits = 5")
-        self.assertEqual(self.run_suites("cluster").returncode, 1)
+    def test_suite_is_stopped_at_its_limit_and_cleans_up(self):
+        self.add("hangs", 'trap "touch cleaned" EXIT; sleep 600', more="minutes = 0.02")
+        self.assertIn("exceeded its limit of 0.02 minutes", self.run_suites("hangs").stdout)
+        self.assertTrue((self.work / "cleaned").exists())
 
     def test_skipped_suite_is_reported_and_is_run_again(self):
         self.add("optional", "echo optional >>ran; echo skipped: no hardware")
         for _ in range(2):
             self.assertEqual(self.run_suites("--resume", "optional").returncode, 0)
-        self.assertEqual((self.statuses("optional"), self.lines()), ({"optional": "skipped"}, ["optional"] * 2))
+        self.assertEqual((self.status("optional"), self.lines()), ("skipped", ["optional"] * 2))
 
     def test_suite_never_probes_the_endpoint(self):
         self.add("only", "echo $KINDLING_NO_ENDPOINT_CHECK >ran")
@@ -147,10 +124,10 @@ class Runner(unittest.TestCase):
 
     def test_result_names_the_binary(self):
         self.add("only", "true")
-        self.command = ["env", "-u", "AGENT", f"KINDLING={self.work / 'scenarios'}", *self.command]
+        self.command = ["env", "-u", "AGENT", f"KINDLING={self.work / 'table'}", *self.command]
         self.run_suites("only")
         binaries = json.loads((self.work / "only.json").read_text())["binaries"]
-        self.assertEqual(binaries, {"KINDLING": hashlib.sha256(SCENARIOS.encode()).hexdigest()})
+        self.assertEqual(binaries, {"KINDLING": hashlib.sha256((self.work / "table").read_bytes()).hexdigest()})
 
     def test_check_fails_if_a_tier_with_the_faster_ones_exceeds_its_budget(self):
         self.add("first", "true", seconds=600)
@@ -167,14 +144,12 @@ class Runner(unittest.TestCase):
         result = self.run_suites("--list")
         self.assertEqual((result.returncode, len(result.stderr.splitlines())), (2, 3), result.stderr)
 
-    def test_check_names_scenarios_and_tests_that_no_suite_runs(self):
-        self.add("only", "ROWS=v1.0.0 true")
+    def test_check_names_tests_that_no_suite_runs(self):
+        self.add("only", "true")
         self.write_page("`other`", "")
         errors = self.run_suites("--check").stderr
-        self.assertIn("no suite runs the scenario turn_back", errors)
+        self.assertIn("test_upgrade.py: no suite runs the tests", errors)
         self.assertIn("tests/disk/update: no suite runs this test", errors)
-        self.assertIn("no suite runs the matrix row lecture", errors)
-        self.assertIn("unknown matrix row v1.0.0", errors)
         for problem in ("unknown suite other", "no row for the suite only", "give the reason", "does not match"):
             self.assertIn(problem, errors)
 
@@ -186,7 +161,7 @@ class Runner(unittest.TestCase):
         for name in self.lines():
             self.edit_result(name, commit="abc")
         soak, skipped = "*soak:* pending", "**untested**: `optional` (no hardware)"
-        failed = f"**failed**: `bad` (bad: exited with 3); passed: `good`<br>{soak}: `new`"
+        failed = f"**failed**: `bad` (exited with 3); passed: `good`<br>{soak}: `new`"
         self.assertEqual(self.record(), ["passed", failed, skipped, soak, "**untested**"])
         self.assertRegex((self.work / "page").read_text(), r"Tested version:\*\* [0-9.]+, commit `abc`\.\n")
         self.edit_result("good", commit="def")
@@ -240,7 +215,7 @@ class Runner(unittest.TestCase):
         self.assertEqual(self.record(), ["**untested**: `large` (too few CPUs)"])
         self.assertEqual(self.run_suites("--tier", "test", "--pending").returncode, 1)
         self.edit_result("large", commit="abc")
-        self.assertEqual(self.record(), ["**failed**: `large` (large: exited with 3)"])
+        self.assertEqual(self.record(), ["**failed**: `large` (exited with 3)"])
         self.assertIn("has a result for large", self.run_suites("--untested", "too few CPUs", "large").stderr)
         self.assertIn("**failed**", (self.work / "page").read_text())
 

@@ -3,8 +3,7 @@
 import secrets
 
 import certificates
-from commands import ROOT, need_packages, run
-from images import BAKE_TIMEOUT_SECONDS
+from commands import ROOT, need_packages, script_output
 from workstation import set_keys
 
 ADDRESS = "10.0.0.2"
@@ -26,9 +25,9 @@ def contents(cluster):
     return cluster.work / "s3" / NAME
 
 
-def boot_with_bucket(cluster):
+def prepare_with_bucket(cluster):
     need_packages("haproxy:haproxy")
-    program = ROOT / run(ROOT / "tests/lib/s3-server", cwd=ROOT, timeout=BAKE_TIMEOUT_SECONDS).stdout.strip()
+    program = ROOT / script_output("tests/lib/s3-server")
     ca, secret = certificates.create(cluster.work / "bucket-ca"), secrets.token_hex(20)
     server = certificates.create(cluster.work / "bucket", f"IP:{ADDRESS}", ca)
     s3 = {"endpoint": f"https://{ADDRESS}:9000", "bucket": NAME, "access_key": "writer", "ca": ca.crt.read_text()}
@@ -44,4 +43,8 @@ def boot_with_bucket(cluster):
     keys = ["--access-key", "writer", "--secret-key", secret]
     cluster.serve("s3", program, "--host", "127.0.0.1", "--port", 9001, *keys, contents(cluster).parent)
     cluster.serve("haproxy", "haproxy", "-f", configuration)
+
+
+def boot_with_bucket(cluster):
+    prepare_with_bucket(cluster)
     cluster.up()

@@ -1,9 +1,10 @@
 """Applies changes of the cluster file, and observes their effects."""
 
 import json
+import math
 from contextlib import contextmanager
 
-from commands import ROOT, assert_matches, eventually, run, started
+from commands import assert_matches, eventually, script_output, started
 
 
 def assert_no_difference(cluster):
@@ -54,14 +55,14 @@ def assert_api_servers_serve(cluster, name):
 
 
 @contextmanager
-def api_clients(cluster, max_lost, every="20ms"):
-    """Reads and writes through the VIP meanwhile, and prints the figures. No acknowledged write may be lost."""
-    program = run(ROOT / "tests/kubernetes/client").stdout.strip()
-    command = [*cluster.gateway, program, "-every", every, cluster.endpoint, cluster.seeds / "admin.conf"]
+def api_clients(cluster, max_lost=math.inf, every="20ms", node_port=()):
+    """Reads and writes through the VIP meanwhile. No acknowledged write may be lost. Yields a dictionary that then has the figures."""
+    program, figures = script_output("tests/kubernetes/client"), {}
+    command = [*cluster.gateway, program, "-every", every, cluster.endpoint, cluster.seeds / "admin.conf", *node_port]
     with (cluster.work / "client.log").open("w") as errors, started(*command, stderr=errors) as client:
-        yield
+        yield figures
         client.terminate()
-        figures = json.loads(client.finish())
+        figures |= json.loads(client.finish())
     print(json.dumps(figures))
     assert figures["writes"]["requests"] > 100 and figures["forgotten"] == []
     assert figures["reads"]["lost"] + figures["writes"]["lost"] <= max_lost

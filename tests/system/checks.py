@@ -18,17 +18,18 @@ def names(nodes):
     return sorted(node.name for node in nodes)
 
 
-def assert_working(cluster):
+def assert_working(cluster, etcd_version=None):
     retry(lambda: assert_nodes_ready(cluster), 300)
     assert_versions(cluster)
     retry(lambda: assert_members(cluster))
-    retry(lambda: assert_etcd_version(cluster), 15)
+    retry(lambda: assert_etcd_version(cluster, etcd_version), 15)
     retry(lambda: cluster_uid(cluster), 60)
     retry(lambda: vip_owner(cluster), 30)
     retry(lambda: cluster.kubectl_at(cluster.endpoint)("get", "--raw=/readyz"), 30)
     assert_pod_network(cluster)
     for_each(cluster.kubernetes_nodes, lambda node: retry(lambda: assert_streams(node), 60))
-    retry(lambda: assert_dns_is_spread(cluster))
+    if len(cluster.kubernetes_nodes) > 1:
+        retry(lambda: assert_dns_is_spread(cluster))
 
 
 def for_each(nodes, action):
@@ -63,9 +64,9 @@ def assert_members(cluster, without=None):
     assert labelled == {node.name for node in cluster.control_planes if node != without}
 
 
-def assert_etcd_version(cluster):
-    """Each member runs the version that kubeadm specifies."""
-    assert {etcd.ask(member, "/version")["etcdserver"] for member in cluster.etcd_members} == {cluster.image.etcd_version}
+def assert_etcd_version(cluster, version=None):
+    """By default, each member runs the version that kubeadm specifies."""
+    assert {etcd.version(member) for member in cluster.etcd_members} == {version or cluster.image.etcd_version}
 
 
 def cluster_uid(cluster):
@@ -74,10 +75,11 @@ def cluster_uid(cluster):
     return uids.pop()
 
 
-def vip_owner(cluster):
-    def has_vip(node):
-        return f"inet {cluster.vip}/32" in run("ip", "-netns", node.network, "-4", "-oneline", "address").stdout
+def has_vip(node):
+    return f"inet {node.cluster.vip}/" in run("ip", "-netns", node.network, "-4", "-oneline", "address").stdout
 
+
+def vip_owner(cluster):
     owners = [node for node in cluster.vip_candidates if has_vip(node)]
     assert len(owners) == 1, f"the VIP is on {names(owners)}"
     return owners[0]
@@ -116,7 +118,7 @@ def in_web_pod(node, script):
 def assert_service_reaches_another_node(node):
     """Tests cluster DNS, the Service and the network between the nodes in one."""
     responses = in_web_pod(node, f"for n in $(seq {REQUESTS}); do timeout 5 wget -qO- http://web/; done; true").split()
-    assert len(responses) >= MIN_RESPONSES and set(responses) - {node.name}
+    assert len(responses) >= MIN_RESPONSES and (set(responses) - {node.name} or node.cluster.kubernetes_nodes == [node])
 
 
 def assert_streams(node):

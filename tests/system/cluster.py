@@ -1,6 +1,7 @@
 """A real cluster that `kindling up` runs on this host."""
 
 import hashlib
+import json
 import os
 import re
 import shutil
@@ -50,6 +51,11 @@ class Node:
         """Connects to this node's API server."""
         return self.cluster.kubectl_at(f"{self.address}:6443")
 
+    @property
+    def console(self):
+        file = self.directory / "console.log"
+        return file.read_text(errors="replace") if file.exists() else ""
+
     def path(self, path):
         """Returns where an nspawn container's disk has a file in /var, or a changed one in /etc."""
         return self.directory / ("upper" if path.startswith("/etc/") else "") / path.lstrip("/")
@@ -62,16 +68,32 @@ class Node:
         files = [(seeds or self.cluster.seeds) / self.name / file for file in ("meta-data", "network-config", "user-data")]
         run("install", "-D", "--mode=600", "--target-directory", self.path("/var/lib/cloud/seed/nocloud"), *files)
 
+    def at_first_boot(self, script):
+        """Runs a script in the background of a VM's first boot, from early on. The seed becomes a CD."""
+        seed = self.cluster.seeds / self.name
+        once = '[ ! -e /var/lib/staged ] || exit 0; touch /var/lib/staged; sync; printf %s "$0" >/run/staged.sh'
+        command = ["sh", "-c", f"{once}; systemd-run --no-block --unit=staged sh /run/staged.sh", script]
+        with (seed / "user-data").open("a") as file:
+            # The image's cloud-init runs no commands, unless a seed names the module too.
+            file.write(f"cloud_init_modules: [bootcmd, write-files, set_hostname, users-groups]\nbootcmd: {json.dumps([command])}\n")
+        (seed / "seed.img").unlink()
+        run("xorriso", "-as", "mkisofs", "-V", "CIDATA", "-J", "-r", "-o", "seed.img", "meta-data", "network-config", "user-data", cwd=seed)
+
     def wait_for_console(self, pattern, seconds=180):
-        console = self.directory / "console.log"
-        eventually(lambda: console.exists() and re.search(pattern, console.read_text(errors="replace")), seconds)
+        eventually(lambda: re.search(pattern, self.console), seconds)
 
     def run(self, *command, **options):
         """Runs a command in an nspawn container, to inject a fault or to observe."""
+        return run(*self._enter(), *command, **options)
+
+    def started(self, *command):
+        return started(*self._enter(), *command)
+
+    def _enter(self):
         # nsenter stops itself if its child is stopped, as all processes briefly are during a shutdown. Hence --no-fork, after
         # which only the child of `timeout` is in the node's PID namespace.
         enter = ["nsenter", "--target", self._init_pid(), "--mount", "--uts", "--ipc", "--net", "--pid", "--no-fork"]
-        return run(*enter, "timeout", "--foreground", "30m", *command, **options)
+        return [*enter, "timeout", "--foreground", "30m"]
 
     def is_on(self):
         """Whether an nspawn container is starting or running."""
@@ -89,20 +111,21 @@ class Node:
 
 
 class Cluster:
-    def __init__(self, topology, image, driver):
+    def __init__(self, topology, image, driver, name=""):
         self.topology, self.image, self.driver = topology, image, driver
         self.work = ROOT / "build/system" / (SUITE or f"{topology}-{driver}-{image.kubernetes}")
-        self.state = self.work / "state"
+        self.directory = self.work / (name or "cluster")
+        self.state = self.directory / ".kindling" / name if name else self.work / "state"
         # `kindling up` derives the names of namespaces and control groups in the same way.
         self.id = hashlib.sha256(bytes(self.state)).hexdigest()[:6]
         self._network = NETWORKS / f"workstation-{self.id}"
         self.gateway_network = NETWORKS / f"kindling-{self.id}"
-        self.directory = self.work / "cluster"
         self.seeds = self.directory / "seeds"
         self.kindling = Kindling(self._network, self.directory)
         self.kubectl = Kubectl(self._network, image.kubectl, self.seeds / "admin.conf")
         self.dns_server = DnsServer(self.gateway, self.work / "dnsmasq.pid")
-        self._servers = ExitStack()
+        # Runs before the cluster is removed.
+        self.cleanups = ExitStack()
 
     @property
     def file(self):
@@ -169,14 +192,15 @@ class Cluster:
         """The prefix of a command that runs on the gateway of nspawn containers, such as a site's DNS server."""
         return ["nsenter", f"--net={self.gateway_network}"]
 
-    def curl(self, *arguments, **options):
-        """Sends a request from the gateway."""
-        return run(*self.gateway, "curl", "--silent", "--show-error", "--noproxy", "*", "--max-time", 5, *arguments, **options)
+    def curl(self, *arguments, network=None, **options):
+        """Sends a request, by default from the gateway."""
+        client = ["nsenter", f"--net={network or self.gateway_network}", "curl"]
+        return run(*client, "--silent", "--show-error", "--noproxy", "*", "--max-time", 5, *arguments, **options)
 
     def serve(self, name, *command):
         """Runs a server on the gateway until the cluster is removed. Its output is appended to NAME.log in `work`."""
         with (self.work / f"{name}.log").open("a") as output:
-            return self._servers.enter_context(started(*self.gateway, *command, stdout=output))
+            return self.cleanups.enter_context(started(*self.gateway, *command, stdout=output))
 
     def power(self, action, nodes):
         self.kindling("power", action, *(node.name for node in nodes), "--state", self.state)
@@ -221,7 +245,7 @@ class Cluster:
         (directory / "objects.txt").write_text(objects.output)
 
     def remove(self):
-        self._servers.close()
+        self.cleanups.close()
         self.dns_server.stop()
         if self.state.exists():
             self.kindling("down", "--state", self.state)

@@ -1,18 +1,24 @@
 """Runs commands and waits for conditions, each with a deadline."""
 
 import logging
+import os
 import re
 import shlex
 import subprocess
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 COMMAND_TIMEOUT_SECONDS = 900
+# A first bake compiles Kubernetes.
+BUILD_TIMEOUT_SECONDS = 2 * 3600
 POLL_SECONDS = 1
 # A failure shows the end of each command's output.
 LOGGED_CHARACTERS = 3000
+FAILURE = "a failure"
 
 log = logging.getLogger("system")
 
@@ -27,8 +33,12 @@ class Result(subprocess.CompletedProcess):
         return self.stdout + self.stderr
 
 
+def _is_expected(code, exit):
+    return code != 0 if exit == FAILURE else exit in (None, code)
+
+
 def run(*command, exit=0, input="", timeout=COMMAND_TIMEOUT_SECONDS, **options):
-    """Raises unless the command exits with `exit`. `exit=None` accepts any code."""
+    """Raises unless the command exits with `exit`. `exit=None` accepts any code, and `exit=FAILURE` any but 0."""
     command = [str(word) for word in command]
     log.info("$ %s", shlex.join(command))
     try:
@@ -38,7 +48,7 @@ def run(*command, exit=0, input="", timeout=COMMAND_TIMEOUT_SECONDS, **options):
     result = Result(command, finished.returncode, finished.stdout, finished.stderr)
     if result.output:
         log.info("%s", result.output[-LOGGED_CHARACTERS:].rstrip())
-    if exit is not None and result.returncode != exit:
+    if not _is_expected(result.returncode, exit):
         raise CommandFailed(f"{shlex.join(command)} exited with {result.returncode}, not {exit}:\n{result.output}")
     return result
 
@@ -61,7 +71,7 @@ class Process(subprocess.Popen):
         """Returns the whole output. Raises unless the command exits with `exit`."""
         self.output += self.stdout.read()
         log.info("%s", self.output[-LOGGED_CHARACTERS:].rstrip())
-        if self.wait() != exit:
+        if not _is_expected(self.wait(), exit):
             raise CommandFailed(f"{shlex.join(self.args)} exited with {self.returncode}, not {exit}:\n{self.output}")
         return self.output
 
@@ -79,6 +89,36 @@ def started(*command, **options):
             process.kill()
 
 
+@contextmanager
+def sampled(observe, interval=POLL_SECONDS):
+    """Calls `observe` repeatedly meanwhile, and yields the growing list of its results. A failed command or assertion gives None."""
+    samples, finished = [], threading.Event()
+
+    def collect():
+        while not finished.wait(interval):
+            try:
+                samples.append(observe())
+            except AssertionError:
+                samples.append(None)
+
+    with ThreadPoolExecutor() as pool:
+        collector = pool.submit(collect)
+        try:
+            yield samples
+        finally:
+            finished.set()
+        collector.result()
+
+
+def script_output(*command, **variables):
+    """Runs a script of this repository that builds something, and returns what it prints."""
+    return run(*command, cwd=ROOT, env=os.environ | variables, timeout=BUILD_TIMEOUT_SECONDS).stdout.strip()
+
+
+def conda_program(name, package, version):
+    return ROOT / script_output("bash", "-c", '. tests/lib/conda.sh && conda_program "$@"', "-", name, package, version)
+
+
 def need_packages(*pairs):
     """Installs the missing ones of these pairs, each COMMAND:PACKAGE or FILE:PACKAGE."""
     run("bash", "-c", '. tests/lib/packages.sh && need_packages "$@"', "-", *pairs, cwd=ROOT)
@@ -90,11 +130,11 @@ def assert_matches(text, *patterns):
 
 
 def retry(check, seconds=120):
-    """Repeats `check` until it raises no assertion error, whatever it returns."""
-    eventually(lambda: [check()], seconds)
+    """Repeats `check` until it raises no assertion error, and returns its result."""
+    return eventually(lambda: [check()], seconds)[0]
 
 
-def eventually(condition, seconds=120):
+def eventually(condition, seconds=120, interval=POLL_SECONDS):
     """Returns the first true result of `condition`. A failed command or assertion counts as false until the deadline."""
     deadline = time.monotonic() + seconds
     while True:
@@ -105,4 +145,4 @@ def eventually(condition, seconds=120):
         except AssertionError:
             if time.monotonic() > deadline:
                 raise
-        time.sleep(POLL_SECONDS)
+        time.sleep(interval)

@@ -3,15 +3,18 @@
 import os
 import re
 import signal
+import sys
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from pathlib import Path
 
+import images
 import pytest
 from cluster import SUITE, Cluster
 from commands import ROOT, run
-from images import bake
 
-pytest.register_assert_rewrite("changes", "checks", "credentials", "etcd", "hardening", "registry", "scenarios", "secret_checks")
+# pytest explains a failed assertion only in the modules that it rewrites.
+pytest.register_assert_rewrite(*{path.stem for path in Path(__file__).parent.glob("*.py")} - sys.modules.keys())
 
 FAILED = pytest.StashKey[bool]()
 FAILED_LOGS = ROOT / "build/system/failed" / SUITE
@@ -30,8 +33,12 @@ class Topology:
     disk: bool = False
     # Dotted keys that replace those of the topology's file.
     settings: dict = field(default_factory=dict)
+    # Names the cluster directory. The state is then in it, where `kindling up` puts it by default.
+    directory: str = ""
     # Takes the rendered cluster, and boots it.
     boot: Callable = Cluster.up
+    # Has the arguments of `images.bake`, for an image that needs more than these fields.
+    bake: Callable = images.bake
 
     @classmethod
     def of(cls, item):
@@ -40,7 +47,11 @@ class Topology:
 
     def cluster(self):
         options = {"ADDONS": self.addons} if self.addons else {}
-        return Cluster(self.name, bake(self.kubernetes, disk=self.disk or self.driver == "qemu", **options), self.driver)
+        needs_disk = self.disk or self.driver == "qemu"
+        if needs_disk:
+            run(ROOT / "image/qemu-packages")
+        image = self.bake(self.kubernetes, disk=needs_disk, **options)
+        return Cluster(self.name, image, self.driver, self.directory)
 
 
 class Clusters:
@@ -132,8 +143,6 @@ def unstarted(request, clusters):
     """A rendered cluster, for a test that boots the nodes itself. Its logs are kept as those of `cluster` are."""
     clusters.release()
     topology = Topology.of(request.node)
-    if topology.disk or topology.driver == "qemu":
-        run(ROOT / "image/qemu-packages")
     cluster = topology.cluster()
     try:
         cluster.render(topology.settings)

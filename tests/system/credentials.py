@@ -11,6 +11,8 @@ from commands import eventually, retry
 TOKEN_SECRET = """{apiVersion: v1, kind: Secret, type: kubernetes.io/service-account-token,
     metadata: {name: robot, annotations: {kubernetes.io/service-account.name: default}}}"""
 ACCEPTED = {"200"}
+# curl fails with these codes if the server ends the TLS handshake.
+REFUSED = {"401", "curl: 35", "curl: 55", "curl: 56"}
 
 
 def kubeconfig_data(text, key):

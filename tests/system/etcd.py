@@ -10,11 +10,17 @@ def request(member, path, body=None, **options):
     access = ["--cacert", pki / "ca.crt", "--cert", pki / f"{name}.crt", "--key", pki / f"{name}.key"]
     post = [] if body is None else ["--data", "@-"]
     url = f"https://{member.address}:2379{path}"
-    return member.cluster.curl("--fail", "--max-time", 60 if body else 5, *access, *post, url, input=json.dumps(body), **options)
+    # Only a request with data may be slow.
+    seconds = 60 if body and "linearizable" not in body else 5
+    return member.cluster.curl("--fail", "--max-time", seconds, *access, *post, url, input=json.dumps(body), **options)
 
 
-def ask(member, path, body=None):
-    return json.loads(request(member, path, body).stdout)
+def ask(member, path, body=None, **options):
+    return json.loads(request(member, path, body, **options).stdout)
+
+
+def version(member):
+    return ask(member, "/version")["etcdserver"]
 
 
 def status(member):

@@ -3,14 +3,10 @@
 import functools
 import os
 import re
-from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from dataclasses import dataclass, field
 from pathlib import Path
 
-from commands import ROOT, run
-
-# A first bake compiles Kubernetes.
-BAKE_TIMEOUT_SECONDS = 2 * 3600
+from commands import ROOT, run, script_output
 
 
 @dataclass(frozen=True)
@@ -18,6 +14,8 @@ class Image:
     directory: Path
     # The kubectl of this image's Kubernetes.
     kubectl: Path
+    # The arguments of `bake`, which a successor shares.
+    options: dict = field(default_factory=dict, compare=False)
 
     @property
     def archives(self):
@@ -33,6 +31,10 @@ class Image:
         return (self.directory / "version").read_text().strip()
 
     @property
+    def root_hash(self):
+        return (self.directory / "kindling.roothash").read_text().strip()
+
+    @property
     def kubernetes(self):
         return "v" + re.sub(r"-\d{6}\.\d{4}-\w+$", "", self.version)
 
@@ -43,18 +45,16 @@ class Image:
 
     def successor(self, kubernetes=None):
         """Returns a later image with an update, by default of the tests' default Kubernetes version."""
-        baked = datetime.strptime(self.version.split("-")[-2], "%y%m%d.%H%M").replace(tzinfo=UTC)
-        # Images of one Kubernetes version are ordered by their time.
-        return bake(kubernetes, UPDATE="1", SOURCE_DATE_EPOCH=str(int((baked + timedelta(hours=1)).timestamp())))
+        return bake(kubernetes, **self.options | {"AFTER": str(self.directory)})
 
 
 @functools.cache
 def bake(kubernetes=None, disk=False, **options):
-    environment = os.environ | options | {"TREE_ONLY": "" if disk else "1"} | ({"KUBERNETES_VERSION": kubernetes} if kubernetes else {})
-
-    def printed_directory(*command):
-        return ROOT / run(*command, cwd=ROOT, env=environment, timeout=BAKE_TIMEOUT_SECONDS).stdout.strip()
-
+    variables = options | {"TREE_ONLY": "" if disk else "1"} | ({"KUBERNETES_VERSION": kubernetes} if kubernetes else {})
     baked = not (kubernetes or options) and os.environ.get("TEST_IMAGE")
-    directory = ROOT / baked if baked else printed_directory("tools/test-image", "--named")
-    return Image(directory, printed_directory("tests/kubernetes/build") / "bin/kubectl")
+    directory = baked or script_output("tools/test-image", "--named", **variables)
+    return Image(ROOT / directory, kubectl_of(kubernetes), options | {"disk": disk})
+
+
+def kubectl_of(kubernetes):
+    return ROOT / script_output("tests/kubernetes/build", **({"KUBERNETES_VERSION": kubernetes} if kubernetes else {})) / "bin/kubectl"

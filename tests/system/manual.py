@@ -22,12 +22,15 @@ def blocks(page, heading=None, language="sh"):
 def follow(cluster, page, heading, block=None):
     """Runs a section's commands, or only those of the block with this index, and returns their output."""
     found = blocks(page, heading)
+    return run_commands(cluster, "".join(found) if block is None else found[block])
+
+
+def run_commands(cluster, script, directory=None):
     programs = cluster.work / "bin"
-    if not programs.exists():
-        programs.mkdir()
-        (programs / "kindling").symlink_to(BINARY)
-        (programs / "kubectl").write_text(f'#!/bin/sh\nexec {shlex.join(map(str, cluster.kubectl.command))} "$@"\n')
-        (programs / "kubectl").chmod(0o755)
+    programs.mkdir(exist_ok=True)
+    for name, command in {"kindling": [BINARY], "kubectl": cluster.kubectl.command}.items():
+        (programs / name).write_text(f'#!/bin/sh\nexec {shlex.join(map(str, command))} "$@"\n')
+        (programs / name).chmod(0o755)
     shell = ["nsenter", f"--net={cluster.kindling.network}", "bash", "-eo", "pipefail", "-c"]
     environment = {"PATH": f"{programs}:{os.environ['PATH']}", "HOME": str(cluster.work)}
-    return run(*shell, "".join(found) if block is None else found[block], cwd=cluster.directory, env=environment, timeout=2400).output
+    return run(*shell, script, cwd=directory or cluster.directory, env=environment, timeout=2400).output

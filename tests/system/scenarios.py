@@ -206,3 +206,28 @@ def renew_certificates(cluster):
         run("openssl", "x509", "-noout", "-checkend", 300 * DAY_SECONDS, input=served)
         assert "no certificates are due" in node.run("kindling", "certs", "renew").stdout
     assert_working(cluster)
+
+
+def check_docker_settings(cluster):
+    """Docker runs a preloaded image as the user in its configuration, and cri-dockerd allows a slow pull."""
+    dns = cluster.kubectl.items("pods", "--namespace=kube-system", "--selector=k8s-app=kube-dns")[0]
+    node = cluster.node(dns["spec"]["nodeName"])
+    assert "0" not in eventually(lambda: node.run("ps", "-o", "uid=", "-C", "coredns"), 10).stdout.split()
+    node.run("pgrep", "--full", "cri-dockerd .*--image-pull-progress-deadline=15m")
+
+
+def restore_a_nodes_snapshot(cluster):
+    """A node takes a snapshot with the etcd tools of its image, and the workstation restores it."""
+    member = cluster.etcd_members[0].name
+    cluster.kubectl("create", "configmap", "before-the-snapshot")
+    cluster.kindling("snapshot", "now", "--node", member)
+    cluster.kubectl("create", "configmap", "after-the-snapshot")
+    cluster.kindling("snapshot", "verify", f"{member}:latest")
+    cluster.kindling("restore", f"{member}:latest", "--yes")
+    assert_restored(cluster, "before-the-snapshot", "after-the-snapshot")
+    cluster.wait_until_healthy()
+
+
+def assert_nothing_is_staged(node):
+    files = node.run("find", "/var/lib/kindling", "/boot", "-type", "f").stdout
+    assert not re.findall(r"(?m)^(?:/var/lib/kindling/(?:fetched|update|slot)(?:/|$)|/boot/roots/).*", files)

@@ -1,5 +1,7 @@
 """`kindling apply` on three control plane nodes: refusals, each class of change, reverts, drift and `--direct`."""
 
+import re
+
 import pytest
 from changes import api_clients, apply, assert_api_servers_serve, assert_flag, assert_no_difference, kubelet_configuration, temporarily
 from checks import cordoned
@@ -128,4 +130,14 @@ def test_direct_change_reaches_a_node_while_the_control_plane_is_off(cluster):
     cluster.power("on", cluster.control_planes)
     kindling("status", "--watch", "10m")
     kindling("apply", "--yes")
+    assert_no_difference(cluster)
+
+
+def test_flag_that_crashes_the_api_server_is_reverted_on_the_first_node(cluster):
+    with temporarily(cluster, {"api_server_args.event-ttl": "soon"}):
+        output = cluster.kindling("apply", "--yes", exit=1).output
+    assert_matches(output, r"^stopped: master\d: kube-apiserver is not running; last error: .*event-ttl.*previous configuration")
+    assert len(re.findall(r"\] master\d: failed", output)) == 1
+    assert_api_servers_serve(cluster, "kubernetes")
+    assert_matches(cluster.kindling("apply", "--yes").output, "^aborted")
     assert_no_difference(cluster)

@@ -1,4 +1,4 @@
-"""Nodes lose power and disks, leave and join. tests/cluster/matrix runs these tests for each version and runtime."""
+"""Nodes lose power and disks, leave and join."""
 
 import json
 import re

@@ -19,6 +19,11 @@ def workload(kind, name, spec=None, **fields):
     return {"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": name}, "spec": fields}
 
 
+def disruption_budget(app, min_available=1):
+    spec = {"minAvailable": min_available, "selector": {"matchLabels": {"app": app}}}
+    return {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": app}, "spec": spec}
+
+
 def local_volume(name, node, directory):
     """Returns a PersistentVolume in a directory of a node, and its claim."""
     on_node = {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}

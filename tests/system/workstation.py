@@ -24,9 +24,10 @@ class Kindling:
     network: Path
     directory: Path
     environment: dict = field(default_factory=dict)
+    program: Path = BINARY
 
     def __call__(self, *arguments, **options):
-        return run(*self._command(arguments), **self._options(), **options)
+        return run(*self.command(arguments), **self._options(), **options)
 
     def json(self, *arguments, **options):
         """Returns the only JSON document that the command prints."""
@@ -35,8 +36,8 @@ class Kindling:
     def json_lines(self, *arguments, **options):
         return [json.loads(line) for line in self(*arguments, "--json", **options).stdout.splitlines()]
 
-    def started(self, *arguments):
-        return started(*self._command(arguments), **self._options())
+    def started(self, *arguments, **options):
+        return started(*self.command(arguments), **self._options(), **options)
 
     def copied_to(self, directory):
         """Returns a colleague's copy of the cluster directory."""
@@ -66,8 +67,8 @@ class Kindling:
     def append(self, text):
         self.cluster_file.write_text(f"{self.cluster_file.read_text()}\n{text}\n")
 
-    def _command(self, arguments):
-        return ["nsenter", f"--net={self.network}", str(BINARY), *map(str, arguments)]
+    def command(self, arguments):
+        return ["nsenter", f"--net={self.network}", str(self.program), *map(str, arguments)]
 
     def _options(self):
         return {"cwd": self.directory, "env": _environment() | self.environment}

@@ -1,10 +1,9 @@
 """`kindling apply --cluster`: a flag change on three control plane nodes, and a dry run on 1,000 simulated nodes."""
 
-import pathlib
-import subprocess
 from typing import Any
 
 import node_api
+import system
 
 FLAG_AIM_SECONDS = 180
 DRY_RUN_AIM_SECONDS = 15
@@ -13,8 +12,7 @@ DRY_RUN_AIM_SECONDS = 15
 def measure(count: int) -> dict[str, Any]:
     node_api.build_simulator()
     dry_runs = [node_api.simulate(0, "apply") for _ in range(count)]
-    subprocess.run(["tests/cluster/ha", "stacked", "bootstrap", *["apply_flag"] * count], check=True, stdout=subprocess.DEVNULL)
-    flags = [float(line) for line in pathlib.Path("build/ha-stacked/flag-seconds").read_text().splitlines()]
+    flags = system.measure("test_flag", count)["seconds"]
     return {"flag_seconds": flags, "dry_run_seconds": dry_runs}
 
 

@@ -1,6 +1,5 @@
 """Each command that has no benchmark of its own: on cluster files with 5 and with 1,003 nodes, and on a running cluster."""
 
-import json
 import os
 import pathlib
 import subprocess
@@ -9,10 +8,23 @@ import time
 from statistics import median
 from typing import Any
 
+import system
+
 LOG = pathlib.Path("build/bench/commands.log")
 WORKERS = (2, 1000)
-OFFLINE = ["check", "plan --node worker-1", "render", "render", "render --node worker-1", "kubeconfig", "secrets renew",
-           "secrets rotate-encryption-key", "secrets recipients list", "explain", "schema cluster"]
+OFFLINE = [
+    "check",
+    "plan --node worker-1",
+    "render",
+    "render",
+    "render --node worker-1",
+    "kubeconfig",
+    "secrets renew",
+    "secrets rotate-encryption-key",
+    "secrets recipients list",
+    "explain",
+    "schema cluster",
+]
 
 
 def write_cluster(directory: pathlib.Path, workers: int) -> None:
@@ -60,12 +72,7 @@ def measure(count: int) -> dict[str, Any]:
     """The commands on the running cluster run once, because some take minutes."""
     LOG.write_text("")
     offline = {workers: [time_offline(workers) for _ in range(count)] for workers in WORKERS}
-    with LOG.open("a") as log:
-        command = ["tests/cluster/ha", "stacked", "bootstrap", "time_commands", "time_identity_rotation"]
-        if subprocess.run(command, stdout=log, stderr=log, check=False).returncode:
-            raise SystemExit(f"bench: a command failed; see {LOG}")
-    live = map(json.loads, pathlib.Path("build/ha-stacked/seconds").read_text().splitlines())
-    return {"offline": offline, "live": {run["name"]: run["seconds"] for run in live}}
+    return {"offline": offline, "live": system.measure("test_commands")}
 
 
 def text(result: dict[str, Any]) -> str:

@@ -2,10 +2,11 @@
 
 import json
 import os
-import pathlib
 import subprocess
 import tempfile
 from typing import Any
+
+import system
 
 KINDLING = os.environ.get("KINDLING", "target/release/kindling")
 MEMORY_AIM_MB = 10
@@ -26,10 +27,7 @@ def build_simulator(name: str = "thousand_nodes") -> None:
 def measure(count: int) -> dict[str, Any]:
     build_simulator()
     seconds = {hung: [simulate(hung) for _ in range(count)] for hung in (0, 100)}
-    subprocess.run(["tests/cluster/ha", "single", "bootstrap", "api_memory"], check=True, stdout=subprocess.DEVNULL)
-    lines = pathlib.Path("build/ha-single/api-memory").read_text().splitlines()
-    memory = {name: int(kib) * 1024 / 1e6 for name, kib in map(str.split, lines)}
-    return {"status_seconds": seconds, "memory_mb": memory}
+    return {"status_seconds": seconds, "memory_mb": system.measure("test_memory_of_the_node_api")}
 
 
 def line(title: str, value: float, unit: str, aim: int) -> str:

@@ -1,18 +1,12 @@
 """What clients of the API notice while a cluster goes from one Kubernetes to the next: three control planes, two workers, and the VIP on two
-load balancers, in machines. One client reads and one writes every 20 ms through the VIP, and one asks a Service of two pods
+load balancers, in machines. One client reads and one writes every 100 ms through the VIP, and one asks a Service of two pods
 (tests/lib/client). The same upgrade then runs as a plain script of kubeadm and kubectl drain, which replaces no operating system."""
 
-import json
-import os
-import pathlib
-import re
-import subprocess
-import sys
 from statistics import median
 
+import system
 from report import table
 
-WORK = pathlib.Path("build/ha-lecture-two-workers")
 # What is aimed at, in the whole upgrade.
 SILENCE_S = 1.0
 LOST = 3
@@ -21,42 +15,13 @@ STAGED_TIMES_PLAIN = 0.5
 API = ("reads", "writes")
 
 
-def duration(output):
-    return max(int(at) for at in re.findall(r"^\[ *(\d+) s\]", (WORK / output).read_text(), re.MULTILINE))
-
-
-def fsyncs(when):
-    """Returns how many fsyncs of all etcd members took at most each number of seconds."""
-    counts = {}
-    for limit, count in re.findall(r'le="(.*)"} (\d+)', (WORK / f"fsyncs-{when}").read_text()):
-        counts[limit] = counts.get(limit, 0) + int(count)
-    return counts
-
-
 def fsync_limit(counts, share):
     return min(float(limit) for limit, count in counts.items() if count >= share * counts["+Inf"])
 
 
-def run_scenario(scenario, n):
-    log = pathlib.Path(f"build/bench/{scenario}-{n + 1}.log")
-    with log.open("w") as file:
-        done = subprocess.run(["tests/cluster/upgrade", "lecture-two-workers", "bootstrap", scenario], stdout=file, stderr=file,
-                              env=os.environ | {"WITHOUT": "profile"})
-    if done.returncode:
-        raise SystemExit(f"bench: the upgrade did not end well; see {log}")
-    figures = json.loads((WORK / "requests.json").read_text())
-    seconds = duration("upgrade")
-    figures["staged_seconds"] = seconds
-    if scenario == "serving_upgrade":
-        seconds += duration("staging")
-        figures["staging_fsyncs"] = {limit: count - fsyncs("before")[limit] for limit, count in fsyncs("after").items()}
-    print(f"{scenario}, run {n + 1}: {seconds} s", file=sys.stderr, flush=True)
-    return {"seconds": seconds, **figures}
-
-
 def measure(count):
-    return {"runs": [run_scenario("serving_upgrade", n) for n in range(count)],
-            "plain": [run_scenario("plain_upgrade", n) for n in range(count)]}
+    return {"runs": [system.measure("test_upgrade_by_kindling") for _ in range(count)],
+            "plain": [system.measure("test_upgrade_by_kubeadm") for _ in range(count)]}
 
 
 def text(result):

@@ -1,6 +1,6 @@
 //! `[[manifests]]`: what `check` accepts and refuses, and the text that the nodes receive.
 //!
-//! tests/cluster/getting-started applies the same files, and real Helm output, to a cluster.
+//! tests/system/test_getting_started.py applies the same files, and real Helm output, to a cluster.
 
 use std::fs;
 

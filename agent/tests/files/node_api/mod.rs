@@ -1,6 +1,6 @@
 //! The workstation's commands against the node API's real TLS server and gate, in a private network namespace.
 //!
-//! Only the backend is simulated, to stage faults. `tests/cluster/ha stacked manual` tests real nodes.
+//! Only the backend is simulated, to stage faults. tests/system/test_manual.py tests real nodes.
 
 mod access;
 mod adopt;
