@@ -75,8 +75,8 @@ def cluster_uid(cluster):
     return uids.pop()
 
 
-def has_vip(node):
-    return f"inet {node.cluster.vip}/" in run("ip", "-netns", node.network, "-4", "-oneline", "address").stdout
+def has_vip(node, prefix_length="32"):
+    return f"inet {node.cluster.vip}/{prefix_length}" in run("ip", "-netns", node.network, "-4", "-oneline", "address").stdout
 
 
 def vip_owner(cluster):

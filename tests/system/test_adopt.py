@@ -163,7 +163,8 @@ def return_old_node(node):
 
 
 def vip_owners(cluster):
-    return tuple(node.name for node in cluster.vip_candidates if node.is_on() and has_vip(node))
+    """The old load balancers may use any prefix length."""
+    return tuple(node.name for node in cluster.vip_candidates if node.is_on() and has_vip(node, ""))
 
 
 def nodes_left(cluster):
