@@ -17,7 +17,7 @@ from checks import (
     vip_owner,
 )
 from cluster import RUNTIME
-from commands import ROOT, assert_matches, eventually, retry, run
+from commands import FAILURE, ROOT, assert_matches, eventually, retry, run
 from dates import DAY_SECONDS
 from registry import assert_images_are_pulled
 from workstation import set_keys
@@ -137,8 +137,8 @@ def restore_with_interruptions(cluster):
     last.power("on")
     retry(lambda: assert_matches(kindling("node", "status", last.name, exit=1).output, rf"^{last.name} .* failed "))
     assert not etcd.is_running(last)
-    refusal = kindling("node", "unfence", last.name, exit=None)
-    assert refusal.returncode and "stale etcd data" in refusal.output
+    refusal = kindling("node", "unfence", last.name, exit=FAILURE)
+    assert "stale etcd data" in refusal.output
 
     assert_matches(kindling("restore", "live.db", "--yes").stdout, "and its reachable nodes are ready$")
     status = kindling.json("status")
@@ -183,8 +183,8 @@ def renew_certificates(cluster):
     sign = f"openssl x509 -in apiserver.crt -CA ca.crt -CAkey ca.key -not_before {not_before} -not_after {not_after} -out new"
     for node in nodes:
         node.run("sh", "-ec", f"cd /etc/kubernetes/pki; {sign}; mv new apiserver.crt")
-        report = node.run("kindling", "certs", exit=None)
-        assert report.returncode and "apiserver.crt" in report.output
+        report = node.run("kindling", "certs", exit=FAILURE)
+        assert "apiserver.crt" in report.output
         assert_matches(node.run("kindling", "certs", "renew", "--dry-run").stdout, "would renew .*/apiserver.crt")
 
     def manifests():

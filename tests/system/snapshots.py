@@ -1,9 +1,12 @@
 """The snapshot commands on a node, as an operator with a console or SSH runs them."""
 
+from commands import FAILURE
 
-def snapshots_of(node):
+
+def snapshots_of(node, version=""):
     """Returns the directories of the node's snapshots, oldest first."""
-    return [line.split()[0] for line in node.run("kindling", "snapshot", "list").stdout.splitlines() if line.startswith("/")]
+    lines = node.run("kindling", "snapshot", "list").stdout.splitlines()
+    return [line.split()[0] for line in lines if line.startswith("/") and version in line]
 
 
 def take_snapshot(node):
@@ -13,6 +16,4 @@ def take_snapshot(node):
 
 def refusal(node, *arguments):
     """Returns the output of a command on the node that must fail."""
-    result = node.run("kindling", *arguments, exit=None)
-    assert result.returncode, f"kindling {arguments} has succeeded"
-    return result.output
+    return node.run("kindling", *arguments, exit=FAILURE).output

@@ -5,7 +5,7 @@ import re
 import pytest
 from changes import api_clients, apply, assert_api_servers_serve, assert_flag, assert_no_difference, kubelet_configuration, temporarily
 from checks import cordoned
-from commands import assert_matches, eventually, retry, run
+from commands import FAILURE, assert_matches, eventually, retry, run
 
 pytestmark = [pytest.mark.topology("stacked"), pytest.mark.timeout(1800)]
 
@@ -117,8 +117,8 @@ def test_direct_change_reaches_a_node_while_the_control_plane_is_off(cluster):
     kindling, worker, first = cluster.kindling, cluster.workers[0], cluster.control_planes[0]
     cluster.power("off", cluster.control_planes)
     kindling.set({"network.dns": ["10.0.0.56"]})
-    refusal = kindling("apply", "--yes", exit=None)
-    assert refusal.returncode and "--direct NODE" in refusal.output
+    refusal = kindling("apply", "--yes", exit=FAILURE)
+    assert "--direct NODE" in refusal.output
     kindling("apply", "--direct", worker.name, "--yes")
     assert_dns_server(worker, "10.0.0.56")
     kindling("apply", "--direct", worker.name, "--dry-run")

@@ -8,7 +8,7 @@ import manual
 import pytest
 from changes import assert_no_difference
 from checks import assert_pod_network, assert_working
-from commands import assert_matches, eventually, retry
+from commands import FAILURE, assert_matches, eventually, retry
 from credentials import ACCEPTED, Credentials, response
 from dates import DAY_SECONDS, redate
 from workloads import pod, pod_spec
@@ -60,11 +60,11 @@ def test_move_to_an_ecdsa_intermediate_ca_waits_for_a_bare_pod_and_skips_a_worke
     absent.power("off")
 
     rotate = ["secrets", "rotate-identity", "ca", "--certificate", company.crt, "--key", company.key, "--yes"]
-    refusal = kindling(*rotate, exit=None)
-    assert refusal.returncode and f"pass --skip {absent.name}" in refusal.output
+    refusal = kindling(*rotate, exit=FAILURE)
+    assert f"pass --skip {absent.name}" in refusal.output
     assert_matches(kindling(*rotate, "--skip", absent.name, exit=1).output, "waiting for these workloads: Pod default/bare$")
-    refusal = kindling("upgrade", "rollback", "--yes", exit=None)
-    assert refusal.returncode and "a key rotation is unfinished" in refusal.output
+    refusal = kindling("upgrade", "rollback", "--yes", exit=FAILURE)
+    assert "a key rotation is unfinished" in refusal.output
     cluster.kubectl("delete", "pod", "bare")
     kindling("secrets", "rotate-identity", "--yes", "--skip", absent.name)
 

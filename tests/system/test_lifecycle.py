@@ -14,7 +14,7 @@ from checks import (
     assert_service_reaches_another_node,
     assert_working,
 )
-from commands import eventually, retry
+from commands import FAILURE, eventually, retry
 from registry import boot_with_registry
 from workstation import read_toml, set_keys
 
@@ -83,8 +83,8 @@ def test_nodes_join_after_the_first_token_has_expired(cluster):
     # This copy has no link to the local cluster, and so no way to create a token.
     distant = kindling.copied_to(cluster.work / "distant")
     shutil.rmtree(distant.directory / ".kindling")
-    refusal = distant("render", "--node", "node2", exit=None)
-    assert refusal.returncode and "expired at 2020" in refusal.stderr
+    refusal = distant("render", "--node", "node2", exit=FAILURE)
+    assert "expired at 2020" in refusal.stderr
 
     kindling.set({"nodes.master4": {"role": "control-plane", "address": "10.0.0.109/24"}})
     kindling("render", "--node", "node2", "--kubeconfig", cluster.state / "admin.conf")

@@ -16,6 +16,7 @@ from checks import assert_working
 from commands import ROOT, assert_matches, eventually, run, script_output
 from images import Image, kubectl_of
 from secret_checks import assert_stored_with, create_secret, newest_key, read_secret
+from snapshots import snapshots_of
 from upgrades import PREVIOUS, upgraded_to
 
 pytestmark = pytest.mark.timeout(3 * upgrades.TIMEOUT_SECONDS)
@@ -97,7 +98,7 @@ def test_image_update_and_rollback_keep_what_the_release_has_applied(unstarted):
         recording.record_durations(cluster, RELEASE)
     upgrades.assert_all_run(cluster, image)
     assert_works_with_new_pods(cluster)
-    assert upgrades.snapshots_with_version(cluster.etcd_members[0], image.kubernetes)
+    assert snapshots_of(cluster.etcd_members[0], image.kubernetes)
     assert_no_difference(cluster)
     eventually(lambda: re.search("upgrade .* done", "\n".join(history(cluster.kindling))))
     assert history(cluster.kindling) >= earlier

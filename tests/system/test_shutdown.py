@@ -5,7 +5,7 @@ import shutil
 import manual
 import pytest
 from checks import assert_working, cordoned
-from commands import ROOT, assert_matches, eventually, retry, run
+from commands import FAILURE, ROOT, assert_matches, eventually, retry, run
 from dates import DAY_SECONDS, redate, redate_nodes
 from scenarios import power_on_in_reverse
 
@@ -28,8 +28,8 @@ def test_planned_shutdown_ignores_a_budget_and_gives_a_pod_its_grace_period(clus
     kubectl, log = cluster.kubectl.in_namespace("slow"), cluster.workers[0].path("/var/mnt/shutdown/log")
     eventually(lambda: kubectl("apply", "--filename", SLOW_POD), 30)
     kubectl("wait", "pod/slow", "--for=condition=Ready", "--timeout=120s")
-    refusal = cluster.kindling("node", "shutdown", "--role", "control-plane", "--dry-run", exit=None)
-    assert refusal.returncode and "pass --all" in refusal.output
+    refusal = cluster.kindling("node", "shutdown", "--role", "control-plane", "--dry-run", exit=FAILURE)
+    assert "pass --all" in refusal.output
     before = snapshots(cluster)
 
     shut_down(cluster)

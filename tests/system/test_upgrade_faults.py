@@ -19,6 +19,7 @@ from credentials import kubeconfig_data
 from dates import DAY_SECONDS
 from disturbances import FAKE_CLOCK, frozen, set_clock_offset
 from scenarios import KEEP_TOKENS, assert_nothing_is_staged
+from snapshots import snapshots_of
 from upgrades import PREVIOUS, lease, nodes_in_state, numbers, tasks, upgrade, upgraded_to, watch
 from workloads import is_ready
 from workstation import BINARY
@@ -52,7 +53,7 @@ def test_power_is_cut_in_every_step_and_the_earlier_snapshot_restores_on_both_ve
     previous, image = cluster.image, cluster.image.successor()
     first, worker = cluster.control_planes[0], cluster.workers[0]
     upgrade_with_power_cuts(cluster, image)
-    snapshot = upgrades.snapshots_with_version(first, previous.kubernetes)[-1]
+    snapshot = snapshots_of(first, previous.kubernetes)[-1]
     shutil.copy(first.path(snapshot) / "etcd.db", cluster.directory / "before.db")
 
     for version, lost in ((image, "written-afterwards"), (previous, "written-by-the-new-version")):
@@ -211,7 +212,7 @@ def run_out_of_space_for_backups(cluster):
         watch(cluster, r"stopped: master\d: not enough disk space: /var has .* for kubeadm's backups", exit=1)
         limited = ["systemd-run", "--pipe", "-p", "TemporaryFileSystem=/var:size=64K", "-p", "BindPaths=/var/lib"]
         assert_matches(first.run(*limited, "kindling", "snapshot", "now", exit=None).output, "MiB free but needs .* for a snapshot")
-        assert upgrades.snapshots_with_version(first, PREVIOUS)
+        assert snapshots_of(first, PREVIOUS)
         retry(lambda: cluster.kubectl("get", "--raw=/readyz"), 10)
     cluster.kindling("rollout", "resume")
 

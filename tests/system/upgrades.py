@@ -11,6 +11,7 @@ from changes import api_clients
 from checks import assert_second_run_changes_nothing, assert_working, cordoned
 from cluster import RUNTIME
 from commands import ROOT, assert_matches, eventually, retry, run
+from snapshots import snapshots_of
 
 # The minor version before the default one, which KUBERNETES_VERSION= selects.
 PREVIOUS = os.environ.get("FROM", "v1.36.3")
@@ -142,11 +143,6 @@ def assert_has_no_control_plane_image(worker):
     assert re.search("skipping .*images.tar.gz", log) and not re.search("importing .*kube-apiserver|using the bundle", log)
 
 
-def snapshots_with_version(node, version):
-    lines = node.run("kindling", "snapshot", "list").stdout.splitlines()
-    return [line.split()[0] for line in lines if line.startswith("/") and version in line]
-
-
 @contextmanager
 def upgraded_to(cluster, image, every="500ms", **clients):
     """Clients use the API meanwhile. Afterwards, the cluster must run `image` and work. Yields the clients' figures."""
@@ -159,7 +155,7 @@ def upgraded_to(cluster, image, every="500ms", **clients):
     assert_all_run(cluster, image)
     # The boot loader counts no tries any more.
     eventually(lambda: not [*cluster.state.glob("nodes/*/boot/EFI/Linux/*+*")])
-    eventually(lambda: member.run("kindling", "snapshot", "now") and snapshots_with_version(member, image.kubernetes), 20)
+    eventually(lambda: member.run("kindling", "snapshot", "now") and snapshots_of(member, image.kubernetes), 20)
     assert cordoned(cluster) == set()
     if cluster.file.get("kube_proxy", {}).get("enabled", True):
         proxy = cluster.kubectl.json("get", "configmap", "kube-proxy", "--namespace=kube-system")
