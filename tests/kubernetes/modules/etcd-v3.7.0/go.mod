@@ -1,4 +1,4 @@
-// Written by pin: pin etcd v3.7.0 v1.37.2
+// Written by pin: pin etcd v3.7.0 v1.37.3
 module kindling.invalid/tests/etcd
 
 go 1.26
