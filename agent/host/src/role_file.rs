@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use model::paths::PKI;
+use model::paths::{PKI, ROLE_FILE};
 use model::role::file::MAX_ROLE_BYTES;
 use model::role::{NodeSpec, Role};
 use model::text::input::{Findings, Report, Source};
@@ -16,11 +16,17 @@ pub fn load(path: &Path, host: &dyn Host) -> Result<(NodeSpec, Report), Report> 
         findings.error("", message, remedy);
         findings.into_report(Source::new(path, ""))
     };
-    let missing = || {
-        unreadable(
+    // Any other file is a copy, which the operator can repair without a new seed.
+    let is_nodes_own = path == Path::new(ROLE_FILE);
+    let missing = || match is_nodes_own {
+        true => unreadable(
             "the role file does not exist, so this node cannot be configured".into(),
             "boot the node with a seed from `kindling render`; check in the hypervisor that the seed is attached to the VM",
-        )
+        ),
+        false => unreadable(
+            "the role file does not exist".into(),
+            "check the path; `kindling render` writes seeds/NODE/role.toml",
+        ),
     };
     let failed = |remedy| move |error| unreadable(format!("cannot read the role file: {error}"), remedy);
     let mode = host.mode(path).map_err(failed("run as root"))?.ok_or_else(missing)?;
@@ -38,7 +44,12 @@ pub fn load(path: &Path, host: &dyn Host) -> Result<(NodeSpec, Report), Report> 
     let (Ok((_, mut report)) | Err(mut report)) = parsed;
     let open = unreadable(
         format!("the role file has mode {mode:04o}: users other than its owner can read its secrets"),
-        "boot the node with a new disk and an unmodified seed from `kindling render`, which sets mode 0600; if other users had access, generate new secrets",
+        match is_nodes_own {
+            true => {
+                "boot the node with a new disk and an unmodified seed from `kindling render`, which sets mode 0600; if other users had access, generate new secrets"
+            }
+            false => "run `chmod 0600` on the file; if other users had access to it, generate new secrets",
+        },
     );
     report.problems.splice(0..0, open.problems);
     Err(report)

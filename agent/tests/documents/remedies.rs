@@ -54,6 +54,7 @@ const EXEMPTIONS: &[(&str, &str)] = &[
     ("workstation/src/lifecycle/adopted.rs", "systemctl"),
     // Advice about the workstation, the hypervisor, or the host of a node that is a container.
     ("host/src/download.rs", "sha256sum"),
+    ("host/src/role_file.rs", "chmod"),
     ("node/src/bootstrap/preflight.rs", "modprobe"),
     ("node/src/bootstrap/preflight.rs", "swapoff"),
     ("node/src/system/slots/error.rs", "gpg"),

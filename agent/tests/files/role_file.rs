@@ -5,6 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
+use host::fake::Fake;
+use model::paths::ROLE_FILE;
 use model::text::input::Source;
 use workstation::project::cluster_file::Cluster;
 use workstation::project::secrets::Secrets;
@@ -50,8 +52,8 @@ fn a_good_one_is_read_back_whole() {
 fn missing() {
     assert_eq!(
         report("missing", None, 0),
-        "DIR/role.toml:1:1: error: the role file does not exist, so this node cannot be configured\n  \
-         remedy: boot the node with a seed from `kindling render`; check in the hypervisor that the seed is attached to the VM"
+        "DIR/role.toml:1:1: error: the role file does not exist\n  \
+         remedy: check the path; `kindling render` writes seeds/NODE/role.toml"
     );
 }
 
@@ -103,7 +105,7 @@ fn a_role_file_is_told_from_a_cluster_file() {
 #[test]
 fn readable_by_the_group() {
     let open = "DIR/role.toml:1:1: error: the role file has mode 0640: users other than its owner can read its secrets\n  \
-                remedy: boot the node with a new disk and an unmodified seed from `kindling render`, which sets mode 0600; if other users had access, generate new secrets";
+                remedy: run `chmod 0600` on the file; if other users had access to it, generate new secrets";
     let text = role_file("w1");
     assert_eq!(report("group-readable", Some(&text), 0o640), open);
     // The wrong mode hides no other mistake of the file.
@@ -111,6 +113,20 @@ fn readable_by_the_group() {
     let seen = report("group-readable-and-wrong", Some(&text), 0o640);
     assert!(seen.starts_with(open), "{seen}");
     assert!(seen.contains("role: unknown variant `wroker`"), "{seen}");
+}
+
+#[test]
+fn remedies_on_a_node_need_no_shell() {
+    let host = Fake::new();
+    let refusal =
+        || host::role_file::load(ROLE_FILE.as_ref(), &host).expect_err("it must be refused").to_string();
+    assert!(refusal().contains("remedy: boot the node with a seed from `kindling render`"), "{}", refusal());
+    host.disk.borrow_mut().files.insert(ROLE_FILE.into(), (role_file("w1").into(), 0o640));
+    assert!(
+        refusal().contains("remedy: boot the node with a new disk and an unmodified seed"),
+        "{}",
+        refusal()
+    );
 }
 
 #[test]
@@ -186,7 +202,7 @@ fn flags_that_stop_a_component_of_this_version() {
     let told = report("flags", Some(&text), 0o600);
     for part in [
         "error: control_plane.api_server_args.feature-gates: feature gate SidecarContainers was removed in v1.37",
-        "error: control_plane.etcd_args.experimental-initial-corrupt-check: etcd 3.7 (deployed by kubeadm v1.37.2)",
+        "error: control_plane.etcd_args.experimental-initial-corrupt-check: etcd 3.7 (deployed by kubeadm v1.37.3)",
         "remedy: write feature-gates = \"InitialCorruptCheck=true\" instead",
     ] {
         assert!(told.contains(part), "{part} is not in:\n{told}");
