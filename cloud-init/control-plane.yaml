@@ -1,6 +1,6 @@
 #cloud-config
 # Written by `kindling render`. It holds secrets: keep it 0600.
-hostname: "master1"
+hostname: "cp1"
 preserve_hostname: false
 manage_etc_hosts: false
 users:
@@ -13,6 +13,113 @@ write_files:
 - path: "/etc/kindling/role.toml"
   owner: "root:root"
   permissions: "0600"
-  encoding: "b64"
-  content: "IyBXcml0dGVuIGJ5IGBraW5kbGluZyByZW5kZXJgLiBJdCBob2xkcyBzZWNyZXRzOiBrZWVwIGl0IDA2MDAuCnZlcnNpb24gPSAxCmNsdXN0ZXIgPSAia2FuZyIKbmFtZSA9ICJtYXN0ZXIxIgpyb2xlID0gImNvbnRyb2wtcGxhbmUiCmt1YmVybmV0ZXMgPSAidjEuMzcuMiIKcnVudGltZSA9ICJjb250YWluZXJkIgpwb2RzID0gIjEwLjI0NC4wLjAvMTYiCnNlcnZpY2VzID0gIjEwLjk2LjAuMC8xMiIKZG5zX2RvbWFpbiA9ICJjbHVzdGVyLmxvY2FsIgppbWFnZV9yZXBvc2l0b3J5ID0gInJlZ2lzdHJ5LmFsaXl1bmNzLmNvbS9nb29nbGVfY29udGFpbmVycyIKYWRkb25zID0gWyJmbGFubmVsIl0KdG9rZW4gPSAiYWJjZGVmLjAxMjM0NTY3ODlhYmNkZWYiCnRva2VuX2V4cGlyZXMgPSAyMDI2LTAyLTAxVDEyOjAwOjAwWgoKW25ldHdvcmtdCmFkZHJlc3MgPSAiMTAuMC4wLjEwMS8yNCIKbnRwID0gWyJudHAuYWxpeXVuLmNvbSJdCnRpbWV6b25lID0gIkFzaWEvU2hhbmdoYWkiCgpbZW5kcG9pbnRdCmhvc3QgPSAia3ViZWFwaS5rYW5nLm9yZyIKcG9ydCA9IDY0NDMKdmlwID0gIjEwLjAuMC4xMCIKYnkgPSAibG9hZC1iYWxhbmNlciIKcHJveHkgPSAiaGFwcm94eSIKCltob3N0c10KaGExID0gIjEwLjAuMC4xMDciCmhhMiA9ICIxMC4wLjAuMTA4IgptYXN0ZXIxID0gIjEwLjAuMC4xMDEiCm1hc3RlcjIgPSAiMTAuMC4wLjEwMiIKbWFzdGVyMyA9ICIxMC4wLjAuMTAzIgpub2RlMSA9ICIxMC4wLjAuMTA0Igpub2RlMiA9ICIxMC4wLjAuMTA1Igpub2RlMyA9ICIxMC4wLjAuMTA2IgoKW2RlYWRsaW5lc10KY2x1c3RlciA9IDE4MDAKa3ViZWFkbSA9IDkwMApyZWFkeSA9IDkwMAoKW1tyZWdpc3RyaWVzXV0KaG9zdCA9ICJkb2NrZXIuaW8iCm1pcnJvcnMgPSBbImh0dHBzOi8vZG9ja2VyLm0uZGFvY2xvdWQuaW8iLCAiaHR0cHM6Ly9kb2NrZXIuMXBhbmVsLmxpdmUiXQoKW1tyZWdpc3RyaWVzXV0KaG9zdCA9ICJoYXJib3Iua2FuZy5vcmciCmluc2VjdXJlID0gdHJ1ZQoKW2NvbnRyb2xfcGxhbmVdCnBlZXJzID0gWyIxMC4wLjAuMTAyIiwgIjEwLjAuMC4xMDMiXQp0b2tlbl90dGxfaG91cnMgPSAyNAoKW3BraV0KY2EgPSAiIiIKLS0tLS1CRUdJTiBDRVJUSUZJQ0FURS0tLS0tCk1JSFlNSUdMb0FNQ0FRSUNBUUV3QlFZREsyVndNQlV4RXpBUkJnTlZCQU1NQ210MVltVnlibVYwWlhNd0lCY04KTnpVd01UQXhNREF3TURBd1doZ1BOREE1TmpBeE1ERXdNREF3TURCYU1CVXhFekFSQmdOVkJBTU1DbXQxWW1WeQpibVYwWlhNd0tqQUZCZ01yWlhBRElRRHFTbXhqNHB4U0NyNzFVSHNUTHNYNWxVZDJycjYrZTVKQ0h1cHBGRWJTCkxEQUZCZ01yWlhBRFFRQ0Z0dWVqeWY3TFJBVGJlZnhDTC83ZmxCa2pBVFdGU3ZYTnRKOStxT1FwS0pPcmVucXgKbkg2SFlJc3RmY09CaE9wVmR6KytQYWJSL0xRdGFLRTVUUGtBCi0tLS0tRU5EIENFUlRJRklDQVRFLS0tLS0KIiIiCmNhX2tleSA9ICIiIgotLS0tLUJFR0lOIFBSSVZBVEUgS0VZLS0tLS0KQkJkdWJ5QnJaWGtzSUc5dWJIa2dhM1ZpWlhKdVpYUmxjdz09Ci0tLS0tRU5EIFBSSVZBVEUgS0VZLS0tLS0KIiIiCmZyb250X3Byb3h5X2NhID0gIiIiCi0tLS0tQkVHSU4gQ0VSVElGSUNBVEUtLS0tLQpNSUhnTUlHVG9BTUNBUUlDQVFFd0JRWURLMlZ3TUJreEZ6QVZCZ05WQkFNTURtWnliMjUwTFhCeWIzaDVMV05oCk1DQVhEVGMxTURFd01UQXdNREF3TUZvWUR6UXdPVFl3TVRBeE1EQXdNREF3V2pBWk1SY3dGUVlEVlFRRERBNW0KY205dWRDMXdjbTk0ZVMxallUQXFNQVVHQXl0bGNBTWhBT3BLYkdQaW5GSUt2dlZRZXhNdXhmbVZSM2F1dnI1Nwpra0llNm1rVVJ0SXNNQVVHQXl0bGNBTkJBTnhsbHQ1eVdXd0hnWDBIVDhnYmY4bHloOFNTelMzMXhlV3h5NUxaCkhYVVBWWkpOVmNrY2x4WG94d05meGgzLzRFVE5PMzFGL0FCK1M5SkVFTjQrQ2c4PQotLS0tLUVORCBDRVJUSUZJQ0FURS0tLS0tCiIiIgpmcm9udF9wcm94eV9jYV9rZXkgPSAiIiIKLS0tLS1CRUdJTiBQUklWQVRFIEtFWS0tLS0tCkJCdHVieUJyWlhrc0lHOXViSGtnWm5KdmJuUXRjSEp2ZUhrdFkyRT0KLS0tLS1FTkQgUFJJVkFURSBLRVktLS0tLQoiIiIKZXRjZF9jYSA9ICIiIgotLS0tLUJFR0lOIENFUlRJRklDQVRFLS0tLS0KTUlIU01JR0ZvQU1DQVFJQ0FRRXdCUVlESzJWd01CSXhFREFPQmdOVkJBTU1CMlYwWTJRdFkyRXdJQmNOTnpVdwpNVEF4TURBd01EQXdXaGdQTkRBNU5qQXhNREV3TURBd01EQmFNQkl4RURBT0JnTlZCQU1NQjJWMFkyUXRZMkV3CktqQUZCZ01yWlhBRElRRHFTbXhqNHB4U0NyNzFVSHNUTHNYNWxVZDJycjYrZTVKQ0h1cHBGRWJTTERBRkJnTXIKWlhBRFFRRGZaTlRabVEzK0R4WW1FSy8vY2gvalZ6TTN6SWJ6M1BDMVBpQXJGTHFDeDFzNUhsREYySm5SbFh2QwpoekpBejRxODZXSjhka3M1T3JtUTBGeEJIUGtGCi0tLS0tRU5EIENFUlRJRklDQVRFLS0tLS0KIiIiCmV0Y2RfY2Ffa2V5ID0gIiIiCi0tLS0tQkVHSU4gUFJJVkFURSBLRVktLS0tLQpCQlJ1YnlCclpYa3NJRzl1YkhrZ1pYUmpaQzFqWVE9PQotLS0tLUVORCBQUklWQVRFIEtFWS0tLS0tCiIiIgpzYV9wdWJsaWMgPSAiIiIKLS0tLS1CRUdJTiBQVUJMSUMgS0VZLS0tLS0KTUNvd0JRWURLMlZ3QXlFQTZrcHNZK0tjVWdxKzlWQjdFeTdGK1pWSGRxNit2bnVTUWg3cWFSUkcwaXc9Ci0tLS0tRU5EIFBVQkxJQyBLRVktLS0tLQoiIiIKc2Ffa2V5ID0gIiIiCi0tLS0tQkVHSU4gUFJJVkFURSBLRVktLS0tLQpCQTl1YnlCclpYa3NJRzl1YkhrZ2MyRT0KLS0tLS1FTkQgUFJJVkFURSBLRVktLS0tLQoiIiIK"
+  content: |
+    # Written by `kindling render`. It holds secrets: keep it 0600.
+    version = 1
+    cluster = "mycluster"
+    name = "cp1"
+    role = "control-plane"
+    kubernetes = "v1.37.3"
+    runtime = "containerd"
+    pods = "10.244.0.0/16"
+    services = "10.96.0.0/12"
+    dns_domain = "cluster.local"
+    addons = ["flannel"]
+    token = "abcdef.0123456789abcdef"
+    token_expires = 2026-02-01T12:00:00Z
+
+    [network]
+    address = "10.0.0.11/24"
+
+    [endpoint]
+    host = "kubeapi.example.org"
+    port = 8443
+    vip = "10.0.0.10"
+    by = "stacked"
+    proxy = "haproxy"
+
+    [hosts]
+    cp1 = "10.0.0.11"
+    cp2 = "10.0.0.12"
+    cp3 = "10.0.0.13"
+    w1 = "10.0.0.21"
+
+    [deadlines]
+    cluster = 1800
+    kubeadm = 900
+    ready = 900
+
+    [vrrp]
+    vrid = 238
+    advert_ms = 100
+    priority = 100
+    peers = ["10.0.0.12", "10.0.0.13"]
+    password = "dummyvrr"
+
+    [proxy]
+    stats_port = 8888
+    stats_password = "dummystats"
+
+    [proxy.servers]
+    cp1 = "10.0.0.11"
+    cp2 = "10.0.0.12"
+    cp3 = "10.0.0.13"
+
+    [control_plane]
+    peers = ["10.0.0.12", "10.0.0.13"]
+    token_ttl_hours = 24
+
+    [pki]
+    ca = """
+    -----BEGIN CERTIFICATE-----
+    MIHYMIGLoAMCAQICAQEwBQYDK2VwMBUxEzARBgNVBAMMCmt1YmVybmV0ZXMwIBcN
+    NzUwMTAxMDAwMDAwWhgPNDA5NjAxMDEwMDAwMDBaMBUxEzARBgNVBAMMCmt1YmVy
+    bmV0ZXMwKjAFBgMrZXADIQDqSmxj4pxSCr71UHsTLsX5lUd2rr6+e5JCHuppFEbS
+    LDAFBgMrZXADQQCFtuejyf7LRATbefxCL/7flBkjATWFSvXNtJ9+qOQpKJOrenqx
+    nH6HYIstfcOBhOpVdz++PabR/LQtaKE5TPkA
+    -----END CERTIFICATE-----
+    """
+    ca_key = """
+    -----BEGIN PRIVATE KEY-----
+    BBdubyBrZXksIG9ubHkga3ViZXJuZXRlcw==
+    -----END PRIVATE KEY-----
+    """
+    front_proxy_ca = """
+    -----BEGIN CERTIFICATE-----
+    MIHgMIGToAMCAQICAQEwBQYDK2VwMBkxFzAVBgNVBAMMDmZyb250LXByb3h5LWNh
+    MCAXDTc1MDEwMTAwMDAwMFoYDzQwOTYwMTAxMDAwMDAwWjAZMRcwFQYDVQQDDA5m
+    cm9udC1wcm94eS1jYTAqMAUGAytlcAMhAOpKbGPinFIKvvVQexMuxfmVR3auvr57
+    kkIe6mkURtIsMAUGAytlcANBANxllt5yWWwHgX0HT8gbf8lyh8SSzS31xeWxy5LZ
+    HXUPVZJNVckclxXoxwNfxh3/4ETNO31F/AB+S9JEEN4+Cg8=
+    -----END CERTIFICATE-----
+    """
+    front_proxy_ca_key = """
+    -----BEGIN PRIVATE KEY-----
+    BBtubyBrZXksIG9ubHkgZnJvbnQtcHJveHktY2E=
+    -----END PRIVATE KEY-----
+    """
+    etcd_ca = """
+    -----BEGIN CERTIFICATE-----
+    MIHSMIGFoAMCAQICAQEwBQYDK2VwMBIxEDAOBgNVBAMMB2V0Y2QtY2EwIBcNNzUw
+    MTAxMDAwMDAwWhgPNDA5NjAxMDEwMDAwMDBaMBIxEDAOBgNVBAMMB2V0Y2QtY2Ew
+    KjAFBgMrZXADIQDqSmxj4pxSCr71UHsTLsX5lUd2rr6+e5JCHuppFEbSLDAFBgMr
+    ZXADQQDfZNTZmQ3+DxYmEK//ch/jVzM3zIbz3PC1PiArFLqCx1s5HlDF2JnRlXvC
+    hzJAz4q86WJ8dks5OrmQ0FxBHPkF
+    -----END CERTIFICATE-----
+    """
+    etcd_ca_key = """
+    -----BEGIN PRIVATE KEY-----
+    BBRubyBrZXksIG9ubHkgZXRjZC1jYQ==
+    -----END PRIVATE KEY-----
+    """
+    sa_public = """
+    -----BEGIN PUBLIC KEY-----
+    MCowBQYDK2VwAyEA6kpsY+KcUgq+9VB7Ey7F+ZVHdq6+vnuSQh7qaRRG0iw=
+    -----END PUBLIC KEY-----
+    """
+    sa_key = """
+    -----BEGIN PRIVATE KEY-----
+    BA9ubyBrZXksIG9ubHkgc2E=
+    -----END PRIVATE KEY-----
+    """
 merge_how: "dict(recurse_list,recurse_str)+list(prepend)+str()"

@@ -13,6 +13,72 @@ write_files:
 - path: "/etc/kindling/role.toml"
   owner: "root:root"
   permissions: "0600"
-  encoding: "b64"
-  content: "IyBXcml0dGVuIGJ5IGBraW5kbGluZyByZW5kZXJgLiBJdCBob2xkcyBzZWNyZXRzOiBrZWVwIGl0IDA2MDAuCnZlcnNpb24gPSAxCmNsdXN0ZXIgPSAia2FuZyIKbmFtZSA9ICJldGNkMSIKcm9sZSA9ICJldGNkIgprdWJlcm5ldGVzID0gInYxLjM3LjIiCnJ1bnRpbWUgPSAiY29udGFpbmVyZCIKcG9kcyA9ICIxMC4yNDQuMC4wLzE2IgpzZXJ2aWNlcyA9ICIxMC45Ni4wLjAvMTIiCmRuc19kb21haW4gPSAiY2x1c3Rlci5sb2NhbCIKYWRkb25zID0gWyJmbGFubmVsIl0KCltuZXR3b3JrXQphZGRyZXNzID0gIjEwLjAuMC4xMTEvMjQiCm50cCA9IFsibnRwLmFsaXl1bi5jb20iXQoKW2VuZHBvaW50XQpob3N0ID0gImt1YmVhcGkuZXhhbXBsZS5vcmciCnBvcnQgPSA2NDQzCnZpcCA9ICIxMC4wLjAuMTAiCmJ5ID0gImxvYWQtYmFsYW5jZXIiCnByb3h5ID0gImhhcHJveHkiCgpbaG9zdHNdCmV0Y2QxID0gIjEwLjAuMC4xMTEiCmV0Y2QyID0gIjEwLjAuMC4xMTIiCmV0Y2QzID0gIjEwLjAuMC4xMTMiCmhhMSA9ICIxMC4wLjAuMTA3IgpoYTIgPSAiMTAuMC4wLjEwOCIKbWFzdGVyMSA9ICIxMC4wLjAuMTAxIgptYXN0ZXIyID0gIjEwLjAuMC4xMDIiCm1hc3RlcjMgPSAiMTAuMC4wLjEwMyIKbm9kZTEgPSAiMTAuMC4wLjEwNCIKCltkZWFkbGluZXNdCmNsdXN0ZXIgPSAxODAwCmt1YmVhZG0gPSA5MDAKcmVhZHkgPSA5MDAKCltldGNkLm1lbWJlcnNdCmV0Y2QxID0gIjEwLjAuMC4xMTEiCmV0Y2QyID0gIjEwLjAuMC4xMTIiCmV0Y2QzID0gIjEwLjAuMC4xMTMiCgpbcGtpXQpjYSA9ICIiIgotLS0tLUJFR0lOIENFUlRJRklDQVRFLS0tLS0KTUlIWU1JR0xvQU1DQVFJQ0FRRXdCUVlESzJWd01CVXhFekFSQmdOVkJBTU1DbXQxWW1WeWJtVjBaWE13SUJjTgpOelV3TVRBeE1EQXdNREF3V2hnUE5EQTVOakF4TURFd01EQXdNREJhTUJVeEV6QVJCZ05WQkFNTUNtdDFZbVZ5CmJtVjBaWE13S2pBRkJnTXJaWEFESVFEcVNteGo0cHhTQ3I3MVVIc1RMc1g1bFVkMnJyNitlNUpDSHVwcEZFYlMKTERBRkJnTXJaWEFEUVFDRnR1ZWp5ZjdMUkFUYmVmeENMLzdmbEJrakFUV0ZTdlhOdEo5K3FPUXBLSk9yZW5xeApuSDZIWUlzdGZjT0JoT3BWZHorK1BhYlIvTFF0YUtFNVRQa0EKLS0tLS1FTkQgQ0VSVElGSUNBVEUtLS0tLQoiIiIKZXRjZF9jYSA9ICIiIgotLS0tLUJFR0lOIENFUlRJRklDQVRFLS0tLS0KTUlIU01JR0ZvQU1DQVFJQ0FRRXdCUVlESzJWd01CSXhFREFPQmdOVkJBTU1CMlYwWTJRdFkyRXdJQmNOTnpVdwpNVEF4TURBd01EQXdXaGdQTkRBNU5qQXhNREV3TURBd01EQmFNQkl4RURBT0JnTlZCQU1NQjJWMFkyUXRZMkV3CktqQUZCZ01yWlhBRElRRHFTbXhqNHB4U0NyNzFVSHNUTHNYNWxVZDJycjYrZTVKQ0h1cHBGRWJTTERBRkJnTXIKWlhBRFFRRGZaTlRabVEzK0R4WW1FSy8vY2gvalZ6TTN6SWJ6M1BDMVBpQXJGTHFDeDFzNUhsREYySm5SbFh2QwpoekpBejRxODZXSjhka3M1T3JtUTBGeEJIUGtGCi0tLS0tRU5EIENFUlRJRklDQVRFLS0tLS0KIiIiCmV0Y2RfY2Ffa2V5ID0gIiIiCi0tLS0tQkVHSU4gUFJJVkFURSBLRVktLS0tLQpCQlJ1YnlCclpYa3NJRzl1YkhrZ1pYUmpaQzFqWVE9PQotLS0tLUVORCBQUklWQVRFIEtFWS0tLS0tCiIiIgo="
+  content: |
+    # Written by `kindling render`. It holds secrets: keep it 0600.
+    version = 1
+    cluster = "kang"
+    name = "etcd1"
+    role = "etcd"
+    kubernetes = "v1.37.3"
+    runtime = "containerd"
+    pods = "10.244.0.0/16"
+    services = "10.96.0.0/12"
+    dns_domain = "cluster.local"
+    addons = ["flannel"]
+
+    [network]
+    address = "10.0.0.111/24"
+
+    [endpoint]
+    host = "kubeapi.example.org"
+    port = 6443
+    vip = "10.0.0.10"
+    by = "load-balancer"
+    proxy = "haproxy"
+
+    [hosts]
+    etcd1 = "10.0.0.111"
+    etcd2 = "10.0.0.112"
+    etcd3 = "10.0.0.113"
+    ha1 = "10.0.0.107"
+    ha2 = "10.0.0.108"
+    master1 = "10.0.0.101"
+    master2 = "10.0.0.102"
+    master3 = "10.0.0.103"
+    node1 = "10.0.0.104"
+
+    [deadlines]
+    cluster = 1800
+    kubeadm = 900
+    ready = 900
+
+    [etcd.members]
+    etcd1 = "10.0.0.111"
+    etcd2 = "10.0.0.112"
+    etcd3 = "10.0.0.113"
+
+    [pki]
+    ca = """
+    -----BEGIN CERTIFICATE-----
+    MIHYMIGLoAMCAQICAQEwBQYDK2VwMBUxEzARBgNVBAMMCmt1YmVybmV0ZXMwIBcN
+    NzUwMTAxMDAwMDAwWhgPNDA5NjAxMDEwMDAwMDBaMBUxEzARBgNVBAMMCmt1YmVy
+    bmV0ZXMwKjAFBgMrZXADIQDqSmxj4pxSCr71UHsTLsX5lUd2rr6+e5JCHuppFEbS
+    LDAFBgMrZXADQQCFtuejyf7LRATbefxCL/7flBkjATWFSvXNtJ9+qOQpKJOrenqx
+    nH6HYIstfcOBhOpVdz++PabR/LQtaKE5TPkA
+    -----END CERTIFICATE-----
+    """
+    etcd_ca = """
+    -----BEGIN CERTIFICATE-----
+    MIHSMIGFoAMCAQICAQEwBQYDK2VwMBIxEDAOBgNVBAMMB2V0Y2QtY2EwIBcNNzUw
+    MTAxMDAwMDAwWhgPNDA5NjAxMDEwMDAwMDBaMBIxEDAOBgNVBAMMB2V0Y2QtY2Ew
+    KjAFBgMrZXADIQDqSmxj4pxSCr71UHsTLsX5lUd2rr6+e5JCHuppFEbSLDAFBgMr
+    ZXADQQDfZNTZmQ3+DxYmEK//ch/jVzM3zIbz3PC1PiArFLqCx1s5HlDF2JnRlXvC
+    hzJAz4q86WJ8dks5OrmQ0FxBHPkF
+    -----END CERTIFICATE-----
+    """
+    etcd_ca_key = """
+    -----BEGIN PRIVATE KEY-----
+    BBRubyBrZXksIG9ubHkgZXRjZC1jYQ==
+    -----END PRIVATE KEY-----
+    """
 merge_how: "dict(recurse_list,recurse_str)+list(prepend)+str()"

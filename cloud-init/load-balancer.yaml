@@ -13,6 +13,69 @@ write_files:
 - path: "/etc/kindling/role.toml"
   owner: "root:root"
   permissions: "0600"
-  encoding: "b64"
-  content: "IyBXcml0dGVuIGJ5IGBraW5kbGluZyByZW5kZXJgLiBJdCBob2xkcyBzZWNyZXRzOiBrZWVwIGl0IDA2MDAuCnZlcnNpb24gPSAxCmNsdXN0ZXIgPSAia2FuZyIKbmFtZSA9ICJoYTEiCnJvbGUgPSAibG9hZC1iYWxhbmNlciIKa3ViZXJuZXRlcyA9ICJ2MS4zNy4yIgpydW50aW1lID0gImNvbnRhaW5lcmQiCnBvZHMgPSAiMTAuMjQ0LjAuMC8xNiIKc2VydmljZXMgPSAiMTAuOTYuMC4wLzEyIgpkbnNfZG9tYWluID0gImNsdXN0ZXIubG9jYWwiCmltYWdlX3JlcG9zaXRvcnkgPSAicmVnaXN0cnkuYWxpeXVuY3MuY29tL2dvb2dsZV9jb250YWluZXJzIgphZGRvbnMgPSBbImZsYW5uZWwiXQoKW25ldHdvcmtdCmFkZHJlc3MgPSAiMTAuMC4wLjEwNy8yNCIKbnRwID0gWyJudHAuYWxpeXVuLmNvbSJdCnRpbWV6b25lID0gIkFzaWEvU2hhbmdoYWkiCgpbZW5kcG9pbnRdCmhvc3QgPSAia3ViZWFwaS5rYW5nLm9yZyIKcG9ydCA9IDY0NDMKdmlwID0gIjEwLjAuMC4xMCIKYnkgPSAibG9hZC1iYWxhbmNlciIKcHJveHkgPSAiaGFwcm94eSIKCltob3N0c10KaGExID0gIjEwLjAuMC4xMDciCmhhMiA9ICIxMC4wLjAuMTA4IgptYXN0ZXIxID0gIjEwLjAuMC4xMDEiCm1hc3RlcjIgPSAiMTAuMC4wLjEwMiIKbWFzdGVyMyA9ICIxMC4wLjAuMTAzIgpub2RlMSA9ICIxMC4wLjAuMTA0Igpub2RlMiA9ICIxMC4wLjAuMTA1Igpub2RlMyA9ICIxMC4wLjAuMTA2IgoKW2RlYWRsaW5lc10KY2x1c3RlciA9IDE4MDAKa3ViZWFkbSA9IDkwMApyZWFkeSA9IDkwMAoKW3ZycnBdCnZyaWQgPSAxNzcKYWR2ZXJ0X21zID0gMTAwCnByaW9yaXR5ID0gMTAwCnBlZXJzID0gWyIxMC4wLjAuMTA4Il0KcGFzc3dvcmQgPSAiZHVtbXl2cnIiCgpbcHJveHldCnN0YXRzX3BvcnQgPSA4ODg4CnN0YXRzX3Bhc3N3b3JkID0gImR1bW15c3RhdHMiCgpbcHJveHkuc2VydmVyc10KbWFzdGVyMSA9ICIxMC4wLjAuMTAxIgptYXN0ZXIyID0gIjEwLjAuMC4xMDIiCm1hc3RlcjMgPSAiMTAuMC4wLjEwMyIKCltwa2ldCmNhID0gIiIiCi0tLS0tQkVHSU4gQ0VSVElGSUNBVEUtLS0tLQpNSUhZTUlHTG9BTUNBUUlDQVFFd0JRWURLMlZ3TUJVeEV6QVJCZ05WQkFNTUNtdDFZbVZ5Ym1WMFpYTXdJQmNOCk56VXdNVEF4TURBd01EQXdXaGdQTkRBNU5qQXhNREV3TURBd01EQmFNQlV4RXpBUkJnTlZCQU1NQ210MVltVnkKYm1WMFpYTXdLakFGQmdNclpYQURJUURxU214ajRweFNDcjcxVUhzVExzWDVsVWQycnI2K2U1SkNIdXBwRkViUwpMREFGQmdNclpYQURRUUNGdHVlanlmN0xSQVRiZWZ4Q0wvN2ZsQmtqQVRXRlN2WE50SjkrcU9RcEtKT3JlbnF4Cm5INkhZSXN0ZmNPQmhPcFZkeisrUGFiUi9MUXRhS0U1VFBrQQotLS0tLUVORCBDRVJUSUZJQ0FURS0tLS0tCiIiIgo="
+  content: |
+    # Written by `kindling render`. It holds secrets: keep it 0600.
+    version = 1
+    cluster = "kang"
+    name = "ha1"
+    role = "load-balancer"
+    kubernetes = "v1.37.3"
+    runtime = "containerd"
+    pods = "10.244.0.0/16"
+    services = "10.96.0.0/12"
+    dns_domain = "cluster.local"
+    addons = ["flannel"]
+
+    [network]
+    address = "10.0.0.107/24"
+
+    [endpoint]
+    host = "kubeapi.example.org"
+    port = 6443
+    vip = "10.0.0.10"
+    by = "load-balancer"
+    proxy = "haproxy"
+
+    [hosts]
+    etcd1 = "10.0.0.111"
+    etcd2 = "10.0.0.112"
+    etcd3 = "10.0.0.113"
+    ha1 = "10.0.0.107"
+    ha2 = "10.0.0.108"
+    master1 = "10.0.0.101"
+    master2 = "10.0.0.102"
+    master3 = "10.0.0.103"
+    node1 = "10.0.0.104"
+
+    [deadlines]
+    cluster = 1800
+    kubeadm = 900
+    ready = 900
+
+    [vrrp]
+    vrid = 177
+    advert_ms = 100
+    priority = 100
+    peers = ["10.0.0.108"]
+    password = "dummyvrr"
+
+    [proxy]
+    stats_port = 8888
+    stats_password = "dummystats"
+
+    [proxy.servers]
+    master1 = "10.0.0.101"
+    master2 = "10.0.0.102"
+    master3 = "10.0.0.103"
+
+    [pki]
+    ca = """
+    -----BEGIN CERTIFICATE-----
+    MIHYMIGLoAMCAQICAQEwBQYDK2VwMBUxEzARBgNVBAMMCmt1YmVybmV0ZXMwIBcN
+    NzUwMTAxMDAwMDAwWhgPNDA5NjAxMDEwMDAwMDBaMBUxEzARBgNVBAMMCmt1YmVy
+    bmV0ZXMwKjAFBgMrZXADIQDqSmxj4pxSCr71UHsTLsX5lUd2rr6+e5JCHuppFEbS
+    LDAFBgMrZXADQQCFtuejyf7LRATbefxCL/7flBkjATWFSvXNtJ9+qOQpKJOrenqx
+    nH6HYIstfcOBhOpVdz++PabR/LQtaKE5TPkA
+    -----END CERTIFICATE-----
+    """
 merge_how: "dict(recurse_list,recurse_str)+list(prepend)+str()"

@@ -1,6 +1,6 @@
 #cloud-config
 # Written by `kindling render`. It holds secrets: keep it 0600.
-hostname: "node1"
+hostname: "w1"
 preserve_hostname: false
 manage_etc_hosts: false
 users:
@@ -13,6 +13,50 @@ write_files:
 - path: "/etc/kindling/role.toml"
   owner: "root:root"
   permissions: "0600"
-  encoding: "b64"
-  content: "IyBXcml0dGVuIGJ5IGBraW5kbGluZyByZW5kZXJgLiBJdCBob2xkcyBzZWNyZXRzOiBrZWVwIGl0IDA2MDAuCnZlcnNpb24gPSAxCmNsdXN0ZXIgPSAia2FuZyIKbmFtZSA9ICJub2RlMSIKcm9sZSA9ICJ3b3JrZXIiCmt1YmVybmV0ZXMgPSAidjEuMzcuMiIKcnVudGltZSA9ICJjb250YWluZXJkIgpwb2RzID0gIjEwLjI0NC4wLjAvMTYiCnNlcnZpY2VzID0gIjEwLjk2LjAuMC8xMiIKZG5zX2RvbWFpbiA9ICJjbHVzdGVyLmxvY2FsIgppbWFnZV9yZXBvc2l0b3J5ID0gInJlZ2lzdHJ5LmFsaXl1bmNzLmNvbS9nb29nbGVfY29udGFpbmVycyIKYWRkb25zID0gWyJmbGFubmVsIl0KdG9rZW4gPSAiYWJjZGVmLjAxMjM0NTY3ODlhYmNkZWYiCnRva2VuX2V4cGlyZXMgPSAyMDI2LTAyLTAxVDEyOjAwOjAwWgoKW25ldHdvcmtdCmFkZHJlc3MgPSAiMTAuMC4wLjEwNC8yNCIKbnRwID0gWyJudHAuYWxpeXVuLmNvbSJdCnRpbWV6b25lID0gIkFzaWEvU2hhbmdoYWkiCgpbZW5kcG9pbnRdCmhvc3QgPSAia3ViZWFwaS5rYW5nLm9yZyIKcG9ydCA9IDY0NDMKdmlwID0gIjEwLjAuMC4xMCIKYnkgPSAibG9hZC1iYWxhbmNlciIKcHJveHkgPSAiaGFwcm94eSIKCltob3N0c10KaGExID0gIjEwLjAuMC4xMDciCmhhMiA9ICIxMC4wLjAuMTA4IgptYXN0ZXIxID0gIjEwLjAuMC4xMDEiCm1hc3RlcjIgPSAiMTAuMC4wLjEwMiIKbWFzdGVyMyA9ICIxMC4wLjAuMTAzIgpub2RlMSA9ICIxMC4wLjAuMTA0Igpub2RlMiA9ICIxMC4wLjAuMTA1Igpub2RlMyA9ICIxMC4wLjAuMTA2IgoKW2RlYWRsaW5lc10KY2x1c3RlciA9IDE4MDAKa3ViZWFkbSA9IDkwMApyZWFkeSA9IDkwMAoKW1tyZWdpc3RyaWVzXV0KaG9zdCA9ICJkb2NrZXIuaW8iCm1pcnJvcnMgPSBbImh0dHBzOi8vZG9ja2VyLm0uZGFvY2xvdWQuaW8iLCAiaHR0cHM6Ly9kb2NrZXIuMXBhbmVsLmxpdmUiXQoKW1tyZWdpc3RyaWVzXV0KaG9zdCA9ICJoYXJib3Iua2FuZy5vcmciCmluc2VjdXJlID0gdHJ1ZQoKW3BraV0KY2EgPSAiIiIKLS0tLS1CRUdJTiBDRVJUSUZJQ0FURS0tLS0tCk1JSFlNSUdMb0FNQ0FRSUNBUUV3QlFZREsyVndNQlV4RXpBUkJnTlZCQU1NQ210MVltVnlibVYwWlhNd0lCY04KTnpVd01UQXhNREF3TURBd1doZ1BOREE1TmpBeE1ERXdNREF3TURCYU1CVXhFekFSQmdOVkJBTU1DbXQxWW1WeQpibVYwWlhNd0tqQUZCZ01yWlhBRElRRHFTbXhqNHB4U0NyNzFVSHNUTHNYNWxVZDJycjYrZTVKQ0h1cHBGRWJTCkxEQUZCZ01yWlhBRFFRQ0Z0dWVqeWY3TFJBVGJlZnhDTC83ZmxCa2pBVFdGU3ZYTnRKOStxT1FwS0pPcmVucXgKbkg2SFlJc3RmY09CaE9wVmR6KytQYWJSL0xRdGFLRTVUUGtBCi0tLS0tRU5EIENFUlRJRklDQVRFLS0tLS0KIiIiCg=="
+  content: |
+    # Written by `kindling render`. It holds secrets: keep it 0600.
+    version = 1
+    cluster = "mycluster"
+    name = "w1"
+    role = "worker"
+    kubernetes = "v1.37.3"
+    runtime = "containerd"
+    pods = "10.244.0.0/16"
+    services = "10.96.0.0/12"
+    dns_domain = "cluster.local"
+    addons = ["flannel"]
+    token = "abcdef.0123456789abcdef"
+    token_expires = 2026-02-01T12:00:00Z
+
+    [network]
+    address = "10.0.0.21/24"
+
+    [endpoint]
+    host = "kubeapi.example.org"
+    port = 8443
+    vip = "10.0.0.10"
+    by = "stacked"
+    proxy = "haproxy"
+
+    [hosts]
+    cp1 = "10.0.0.11"
+    cp2 = "10.0.0.12"
+    cp3 = "10.0.0.13"
+    w1 = "10.0.0.21"
+
+    [deadlines]
+    cluster = 1800
+    kubeadm = 900
+    ready = 900
+
+    [pki]
+    ca = """
+    -----BEGIN CERTIFICATE-----
+    MIHYMIGLoAMCAQICAQEwBQYDK2VwMBUxEzARBgNVBAMMCmt1YmVybmV0ZXMwIBcN
+    NzUwMTAxMDAwMDAwWhgPNDA5NjAxMDEwMDAwMDBaMBUxEzARBgNVBAMMCmt1YmVy
+    bmV0ZXMwKjAFBgMrZXADIQDqSmxj4pxSCr71UHsTLsX5lUd2rr6+e5JCHuppFEbS
+    LDAFBgMrZXADQQCFtuejyf7LRATbefxCL/7flBkjATWFSvXNtJ9+qOQpKJOrenqx
+    nH6HYIstfcOBhOpVdz++PabR/LQtaKE5TPkA
+    -----END CERTIFICATE-----
+    """
 merge_how: "dict(recurse_list,recurse_str)+list(prepend)+str()"

@@ -51,18 +51,32 @@ ethernets:
     assert_eq!(seed(&example("demo"), "cp1").network_config, network);
 }
 
-/// The folder `cloud-init/` shows one user-data per role, and the role file in it; each is what render writes for the lecture, and
-/// for its second topology.
+/// Returns a seed's user-data with the role file as a YAML block instead of base64.
+fn with_readable_role_file(seed: &Seed) -> String {
+    let encoded = format!("  encoding: \"b64\"\n  content: \"{}\"\n", STANDARD.encode(seed.role.expose()));
+    let lines = seed.role.expose().lines().map(|line| format!("    {line}").trim_end().to_owned() + "\n");
+    seed.user_data.expose().replace(&encoded, &format!("  content: |\n{}", String::from_iter(lines)))
+}
+
 #[test]
-fn documented_user_data_is_what_render_writes() {
-    let cluster = example("lecture");
-    let external = example("external-etcd");
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../cloud-init");
-    let lecture = [("control-plane", "master1"), ("worker", "node1"), ("load-balancer", "ha1")];
-    let shown = lecture.map(|(role, node)| (role, seed(&cluster, node)));
-    for (role, seed) in shown.into_iter().chain([("etcd", seed(&external, "etcd1"))]) {
-        assert_golden(&folder.join(format!("{role}.yaml")), seed.user_data.expose());
-        assert_golden(&folder.join(format!("{role}.toml")), seed.role.expose());
+fn examples_in_cloud_init_are_rendered_seeds_that_check_and_cloud_init_accept() {
+    let (default, external) = (example("default"), example("external-etcd"));
+    let examples = [
+        ("control-plane", seed(&default, "cp1")),
+        ("worker", seed(&default, "w1")),
+        ("load-balancer", seed(&external, "ha1")),
+        ("etcd", seed(&external, "etcd1")),
+    ];
+    for (role, seed) in examples {
+        let path = format!("{}/../cloud-init/{role}.yaml", env!("CARGO_MANIFEST_DIR"));
+        let text = with_readable_role_file(&seed);
+        assert!(text.contains(&format!("\n    role = \"{role}\"\n")), "{text}");
+        assert_golden(path.as_ref(), &text);
+        let (accepted, output) = run(env!("CARGO_BIN_EXE_kindling"), &["check", &path]).unwrap();
+        assert!(accepted && output.ends_with(".yaml: ok\n") && !output.contains("warning"), "{output}");
+        if let Some((accepted, output)) = run("cloud-init", &["schema", "--config-file", &path]) {
+            assert!(accepted, "{output}");
+        }
     }
 }
 
