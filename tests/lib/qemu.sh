@@ -2,7 +2,7 @@
 # shellcheck disable=SC2154  # set by the reader
 # One virtual machine under test, for what needs a firmware, a boot loader and a disk. A script that sources this sets `work`.
 # UEFI as the qemu driver has it; SECURE=1 takes the firmware that checks signatures, with the keys of VARS;
-# FORWARD=tcp:HOST:PORT-GUEST:PORT leads to a port of the guest; MEMORY is in MiB; CARD is another network card.
+# FORWARD=tcp:HOST:PORT-GUEST:PORT leads to a port of the guest; CARD is another network card.
 # TAP=NAME connects the VM to that tap device instead of QEMU's isolated user network.
 # SCREEN=FILE gives the VM a screen, whose text is collected in FILE, and no first serial port, as on vSphere. CONSOLE is then the second
 # serial port, which is not a console of the kernel.
@@ -51,7 +51,7 @@ power_on() { # DISK SEED CONSOLE [QEMU ARGUMENTS...]
     fi
     kvm_works || more+=(-smbios "type=11,value=io.systemd.stub.kernel-cmdline-extra=$emulated_parameter")
     : >"$console"
-    qemu-system-x86_64 -no-user-config -nodefaults -machine "$machine" "${qemu_processor[@]}" -smp 2 -m "${MEMORY:-1536}" \
+    qemu-system-x86_64 -no-user-config -nodefaults -machine "$machine" "${qemu_processor[@]}" -smp 2 -m 1536 \
         -display none "${more[@]}" -drive "if=pflash,unit=0,format=raw,readonly=on,file=$code" \
         -drive "if=pflash,unit=1,format=raw,file=${VARS:-$work/vars.fd}" \
         -drive "if=virtio,format=qcow2,discard=unmap,file=$disk" -drive "if=virtio,format=raw,readonly=on,file=$seed" \

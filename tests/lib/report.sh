@@ -84,44 +84,6 @@ say machine-id "$(cat /etc/machine-id)"
 sync
 say kubeadm "$(sha256sum /usr/bin/kubeadm | cut -c 1-16)"
 
-# Repeats a command until it prints something, for at most 15 minutes. An emulated API server can stall for minutes.
-first_output() { # COMMAND...
-    local deadline=$((SECONDS + 900))
-    until "$@" | grep .; do
-        ((SECONDS < deadline)) || return 1
-        sleep 5
-    done
-}
-create_once() { # OBJECT KUBECTL_ARGUMENT...
-    kubectl get "$1" -o name 2>/dev/null || { shift && kubectl "$@"; }
-}
-attach() { timeout 60 kubectl attach web 2>/dev/null | head -n 1; }
-# kubectl chooses the port, because a fixed one may belong to a pod on the host network.
-forward() {
-    local address
-    { read -r -t 90 _ _ address _ && curl -fsS --max-time 60 "http://$address/"; } < <(exec kubectl port-forward --address 127.0.0.1 pod/web :80)
-    kill $!
-}
-
-# What the cluster of a control plane keeps: who wrote it first.
-if [[ -e /etc/kubernetes/admin.conf ]]; then
-    export KUBECONFIG=/etc/kubernetes/admin.conf
-    say node "$(first_output kubectl get nodes -o 'jsonpath={range .items[*]}{.metadata.name} {.status.conditions[?(@.type=="Ready")].status} {.metadata.labels.kindling/image}{end}')"
-    first_output create_once configmap/kept create configmap kept --from-literal "by=$version"
-    say kept "$(first_output kubectl get configmap kept -o 'jsonpath={.data.by}')"
-    # A pod behind a Service: asked by the Service's name, and through the kubelet.
-    # shellcheck disable=SC2016  # for the shell in the pod
-    first_output create_once pod/web run web --image=kindling.test/tools:1 --image-pull-policy=Never \
-        --overrides='{"spec": {"tolerations": [{"operator": "Exists"}]}}' \
-        --command -- sh -c 'mkdir -p /tmp/www && echo it answers >/tmp/www/index.html && httpd -p 80 -h /tmp/www; while :; do echo it runs; sleep 1; done'
-    first_output create_once service/web expose pod web --port 80
-    kubectl wait --for=condition=Ready pod/web --timeout=900s >/dev/null
-    say name "$(first_output timeout 60 kubectl exec web -- timeout 20 wget -qO- http://web/)"
-    say logs "$(first_output timeout 60 kubectl logs web --tail=1)"
-    say attached "$(first_output attach)"
-    say forwarded "$(first_output forward)"
-fi
-
 # A disk with a newer version: into the other slot with it.
 if [[ -e /dev/disk/by-label/UPDATE && ! -e /var/updated ]]; then
     mkdir -p /run/update

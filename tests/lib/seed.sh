@@ -7,23 +7,11 @@ balancer_seed() {
     "$kindling" new "$work/cluster" --example demo >/dev/null 2>&1
     sed -i 's|^by = "stacked"|by = "load-balancer"|' "$work/cluster/cluster.toml"
     echo 'ha1 = { role = "load-balancer", address = "10.0.0.31/24" }' >>"$work/cluster/cluster.toml"
-    machine_seed ha1
-}
-
-# A cluster of one control plane node, whose address is the endpoint.
-control_plane_seed() {
-    "$kindling" new "$work/cluster" --example single >/dev/null 2>&1
-    sed -i -e "s/^kubernetes = .*/kubernetes = \"$(<"$(tests/kubernetes/build)/VERSION")\"/" -e 's/^addons = .*/addons = ["flannel"]/' -e '/^node1 /d' \
-        -e '/^\(vip\|proxy\) = /d; s/^by = .*/by = "external"/; s/^host = .*/host = "10.0.0.101"/' "$work/cluster/cluster.toml"
-    machine_seed master1
-}
-
-machine_seed() { # NODE
     "$kindling" render --cluster "$work/cluster/cluster.toml" --secrets "$work/cluster/secrets.toml" --out "$work/seeds" >/dev/null
     # shellcheck disable=SC2034  # read by power_on
-    mac=$(sed -nE 's/.*macaddress: "(.*)"/\1/p' "$work/seeds/$1/network-config")
+    mac=$(sed -nE 's/.*macaddress: "(.*)"/\1/p' "$work/seeds/ha1/network-config")
     mkdir -p "$work/seed"
-    cp "$work/seeds/$1"/{user-data,meta-data,network-config} "$work/seed/"
+    cp "$work/seeds/ha1"/{user-data,meta-data,network-config} "$work/seed/"
     {
         # The user-data's role needs no command, and this one must not wait for what waits for it.
         # The image's cloud-init runs no commands, unless a seed names the module.

@@ -5,9 +5,8 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from table import BENCH, BUDGET_MINUTES, TIERS, Invalid, Suite, expected_minutes, included_tiers, select
+from table import BUDGET_MINUTES, Invalid, Suite, expected_minutes, included_tiers, select
 
-PAGE = Path("tests/SUITES.md")
 # Executables in tests/ that other tests call.
 HELPERS = re.compile(
     r"tests/(run|suite|ubuntu/archive|lib/.*|.*\.d/.*|kubernetes/(?!check-).*|.*/(build|build-vcsim|pin|proxmox-mock|boot-release))"
@@ -43,33 +42,12 @@ def budget_problems(suites: list[Suite]) -> Iterator[str]:
             yield f"the tier {tier} is expected to take {minutes} minutes, but its budget is {budget}; move a suite to a later tier"
 
 
-def page(suites):
-    lines = [
-        "# Suites",
-        "",
-        "`BLESS=1 tests/suite --check` generates this page from [suites.toml](suites.toml). `make suite SUITES=NAME` runs one suite,",
-        "and `tests/suite --list` prints each suite's command. [Tests](README.md) explains the tiers,",
-        "and where the expected durations come from.",
-    ]
-    for tier in (*TIERS, BENCH):
-        total = f"Expected: {expected_minutes(select(suites, tiers=included_tiers(tier)))} minutes"
-        if tier in BUDGET_MINUTES:
-            total += f" of a budget of {BUDGET_MINUTES[tier]}{', including the tiers above' if tier != TIERS[0] else ''}"
-        lines += ["", f"## Tier `{tier}`", "", f"{total}.", ""]
-        lines += ["| suite | seconds | proves | groups |", "|---|---|---|---|"]
-        for suite in (suite for suite in suites if suite.tier == tier):
-            lines.append(f"| `{suite.name}` | {suite.expected_seconds} | {suite.proves} | {', '.join(suite.groups)} |")
-    return "\n".join(lines) + "\n"
-
-
 def check(suites, status):
     if os.environ.get("BLESS"):
-        PAGE.write_text(page(suites))
-        status.page.write_text(status.generated())
-    checks = (file_problems, reference_problems, budget_problems)
-    errors = [*(error for problems in checks for error in problems(suites)), *status.problems()]
-    if not PAGE.exists() or PAGE.read_text() != page(suites):
-        errors.append(f"{PAGE} is outdated; run BLESS=1 tests/suite --check")
+        status.write()
+    errors = [error for problems in (file_problems, reference_problems, budget_problems) for error in problems(suites)]
+    if not status.page.exists() or status.page.read_text() != status.generated():
+        errors.append(f"{status.page} is outdated; run BLESS=1 tests/suite --check")
     if errors:
         raise Invalid("\n".join(errors))
     print(f"{len(suites)} suites list every test")

@@ -14,7 +14,7 @@ from xml.etree import ElementTree
 # The lines of the log that a JUnit failure includes.
 LOG_LINES = 100
 # Recording a release check changes these files, which must not make its results outdated.
-RECORDS = {b"tests/results.json", b"docs/test-status.md"}
+RECORDS = {b"tests/results.json", b"tests/SUITES.md"}
 NOT_XML = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]")
 
 

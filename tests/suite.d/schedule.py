@@ -6,7 +6,9 @@ import threading
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
+from queue import Empty, SimpleQueue
 
 import results
 from execution import CLEAR_LINE, Execution
@@ -49,9 +51,20 @@ class Schedule:
         shared = sorted((suite for suite in due if suite.parallel), key=lambda suite: -suite.expected_seconds)
         width = len(str(len(due)))
         titles = {suite.name: f"[{number:{width}}/{len(due)}] {suite.name:26}" for number, suite in enumerate(alone + shared, 1)}
-        for suites, workers in ((alone, 1), (shared, jobs)):
-            with ThreadPoolExecutor(workers) as pool:
-                list(pool.map(lambda suite: self.run_suite(suite, titles[suite.name]), suites))
+        for suite in alone:
+            self.run_suite(suite, titles[suite.name])
+        ha, others = (SimpleQueue[Suite]() for _ in range(2))
+        for suite in shared:
+            (ha if suite.ha else others).put(suite)
+
+        def work_through(queues: list[SimpleQueue[Suite]]) -> None:
+            for queue in queues:
+                with suppress(Empty):
+                    while suite := queue.get_nowait():
+                        self.run_suite(suite, titles[suite.name])
+
+        with ThreadPoolExecutor(jobs) as pool:
+            list(pool.map(work_through, [[ha, others]] + [[others]] * (jobs - 1)))
         return self.summarize(time.monotonic() - started)
 
     def run_suite(self, suite: Suite, title: str) -> None:

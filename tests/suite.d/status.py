@@ -1,41 +1,25 @@
-"""Keeps the recorded result of each suite, and generates the result column of the test status from it."""
+"""Keeps the recorded result of each suite, and generates the page that lists the suites with their results."""
 
 import json
-import re
 import tomllib
 from collections import Counter
-from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import results
-from table import BENCH, BUDGET_MINUTES, Invalid, Suite
+from table import BENCH, BUDGET_MINUTES, TIERS, Invalid, Suite, expected_minutes, included_tiers, select
 
-HEADER = "| area | suites | result | limits |\n|---|---|---|---|\n"
-TESTED_VERSION = re.compile(r"^\*\*Tested version:\*\*.*", re.MULTILINE)
+INTRODUCTION = """# Suites
 
-
-@dataclass
-class Row:
-    area: str
-    suites: str
-    result: str
-    limits: str
-
-    def names(self) -> list[str]:
-        return re.findall(r"`([^`]+)`", self.suites)
-
-    def is_heading(self) -> bool:
-        return self.area.startswith("**")
-
-    def line(self) -> str:
-        return "|" + "".join(f" {cell} |" if cell else " |" for cell in (self.area, self.suites, self.result, self.limits))
+`BLESS=1 tests/suite --check` generates this page from [suites.toml](suites.toml) and [the recorded runs](results.json).
+`make suite SUITES=NAME` runs one suite, and `tests/suite --list` prints each suite's command. [Tests](README.md) explains the tiers,
+and where the expected durations come from. A *pending* suite has no recorded run of its current command.
+"""
 
 
 class Status:
     def __init__(self, suites: list[Suite], record: Path, page: Path) -> None:
-        self.suites = {suite.name: suite for suite in suites if suite.tier != BENCH}
+        self.suites = {suite.name: suite for suite in suites}
         self.record, self.page = record, page
         try:
             stored = json.loads(record.read_text()) if record.exists() else {}
@@ -73,7 +57,7 @@ class Status:
         """Stores why the suites cannot run as their result. This never replaces a pass or a failure, and any run replaces it."""
         reason = " ".join(reason.split())
         if not (reason and names and self.suites.keys() >= set(names)):
-            raise Invalid("--untested needs a reason and the names of suites in the test status")
+            raise Invalid("--untested needs a reason and the names of suites")
         if ran := [name for name in names if (results.read(directory, name) or {}).get("status") in ("passed", "failed")]:
             raise Invalid(f"{directory} has a result for {', '.join(ran)}; to replace it, run the suite again")
         directory.mkdir(parents=True, exist_ok=True)
@@ -100,72 +84,33 @@ class Status:
             return "the record has a later result"
         return ""
 
-    def split_page(self) -> tuple[str, list[Row], str]:
-        before, _, rest = self.page.read_text().partition(HEADER)
-        table = re.match(r"(\|.*\n)*", rest)
-        cells = [[cell.strip() for cell in line.split("|")[1:-1]] for line in (table[0] if table else "").splitlines()]
-        if not table or not cells or any(len(row) != len(Row.__annotations__) for row in cells):
-            raise Invalid(f"{self.page} needs a table whose rows all have these columns: {HEADER.splitlines()[0]}")
-        return before, [Row(*row) for row in cells], rest[table.end() :]
-
     def generated(self) -> str:
-        before, rows, after = self.split_page()
-        for row in rows:
-            row.result = "" if row.is_heading() else self.result_of(row.names())
-        before = TESTED_VERSION.sub(lambda _: f"**Tested version:** {self.tested_version()}", before)
-        return before + HEADER + "".join(f"{row.line()}\n" for row in rows) + after
-
-    def in_release_check(self, name: str) -> bool:
-        return name not in self.suites or self.suites[name].tier in BUDGET_MINUTES
+        suites, lines = list(self.suites.values()), [INTRODUCTION, f"**Tested version:** {self.tested_version()}"]
+        for tier in (*TIERS, BENCH):
+            total = f"Expected: {expected_minutes(select(suites, tiers=included_tiers(tier)))} minutes"
+            if tier in BUDGET_MINUTES:
+                total += f" of a budget of {BUDGET_MINUTES[tier]}{', including the tiers above' if tier != TIERS[0] else ''}"
+            lines += ["", f"## Tier `{tier}`", "", f"{total}.", ""]
+            lines += ["| suite | seconds | proves | groups | result |", "|---|---|---|---|---|"]
+            for suite in (suite for suite in suites if suite.tier == tier):
+                cells = [f"`{suite.name}`", str(suite.expected_seconds), suite.proves, ", ".join(suite.groups), self.result_of(suite.name)]
+                lines.append(f"| {' | '.join(cells)} |")
+        return "\n".join(lines) + "\n"
 
     def tested_version(self) -> str:
-        entries = [self.entries.get(name, {}) for name in self.suites if self.in_release_check(name)]
-        runs = Counter((entry["version"], entry["commit"]) for entry in entries if "version" in entry)
+        checked = [entry for name, entry in self.entries.items() if self.suites[name].tier in BUDGET_MINUTES]
+        runs = Counter((entry["version"], entry["commit"]) for entry in checked if "version" in entry)
         if not runs:
-            return "none. The results below come from many commits, and no complete release check is recorded."
+            return "none. No complete release check is recorded."
         (version, commit), _ = runs.most_common(1)[0]
-        others = [name for name, entry in self.entries.items() if self.in_release_check(name) and entry["commit"] != commit]
-        text = f"{version}, commit `{commit}`."
-        return text + (f" These suites ran on another commit: {', '.join(f'`{name}`' for name in others)}." if others else "")
+        return f"{version}, commit `{commit}`. A result of another commit says nothing about that version."
 
-    def result_of(self, names: list[str]) -> str:
-        if not names:
-            return "**untested**"
-        checked = [name for name in names if self.in_release_check(name)]
-        soak = [name for name in names if name not in checked]
-        parts = [self.grouped(checked, names)] if checked else []
-        if soak:
-            parts.append(f"*soak:* {self.grouped(soak, names)}")
-        return "<br>".join(parts)
-
-    def grouped(self, names: list[str], row: list[str]) -> str:
-        groups: dict[str, list[str]] = {"**failed**": [], "**untested**": [], "pending": [], "passed": []}
-        for name in names:
-            entry = self.entries.get(name)
-            if not entry:
-                groups["pending"].append(f"`{name}`")
-            elif entry["status"] == "passed":
-                groups["passed"].append(f"`{name}`")
-            else:
-                reason = entry["reason"].replace("|", "&#124;")
-                groups["**untested**" if entry["status"] == "skipped" else "**failed**"].append(f"`{name}` ({reason})")
-        for title in ("pending", "passed"):
-            if len(groups[title]) == len(row):
-                return title
-        return "; ".join(f"{title}: {', '.join(items)}" for title, items in groups.items() if items)
-
-    def problems(self) -> Iterator[str]:
-        rows = self.split_page()[1]
-        named = {name for row in rows for name in row.names()}
-        for name in sorted(named - self.suites.keys()):
-            yield f"{self.page} names the unknown suite {name}"
-        for name in sorted(self.suites.keys() - named):
-            yield f"{self.page} has no row for the suite {name}; add it to one"
-        for row in rows:
-            if not (row.is_heading() or row.names() or row.limits):
-                yield f'{self.page}: the row "{row.area}" has no suite; give the reason in its limits'
-        if self.page.read_text() != self.generated():
-            yield f"{self.page} does not match {self.record}; run BLESS=1 tests/suite --check"
+    def result_of(self, name: str) -> str:
+        if not (entry := self.entries.get(name)):
+            return "pending"
+        if entry["status"] == "passed":
+            return f"passed on `{entry['commit']}`"
+        return f"**{'untested' if entry['status'] == 'skipped' else 'failed'}**: {entry['reason'].replace('|', '&#124;')}"
 
 
 def entry_of(result: dict[str, Any]) -> dict[str, Any]:

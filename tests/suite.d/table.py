@@ -6,7 +6,7 @@ import tomllib
 from dataclasses import dataclass, field
 
 # Each of these tiers includes the ones before it. The values limit the sum of `expected_seconds`.
-BUDGET_MINUTES = {"test": 10, "ci": 20, "release": 240}
+BUDGET_MINUTES = {"test": 10, "ci": 20, "release": 150}
 SOAK = "soak"
 TIERS = (*BUDGET_MINUTES, SOAK)
 # Only `make bench` runs these.
@@ -30,6 +30,7 @@ class Suite:
     env: dict = field(default_factory=dict)
     groups: list = field(default_factory=list)
     parallel: bool = False
+    ha: bool = False
 
     def command_line(self):
         # Double quotes, so that a value may use the shell's substitutions.
@@ -73,7 +74,8 @@ def included_tiers(tier: str) -> tuple[str, ...]:
 
 def expected_minutes(suites: list[Suite]) -> int:
     alone, shared = ([suite.expected_seconds for suite in suites if suite.parallel == parallel] for parallel in (False, True))
-    return math.ceil((sum(alone) + max([sum(shared) / JOBS, *shared])) / 60)
+    ha = sum(suite.expected_seconds for suite in suites if suite.parallel and suite.ha)
+    return math.ceil((sum(alone) + max([sum(shared) / JOBS, ha, *shared])) / 60)
 
 
 def select(suites, names=(), tiers=(), group=None):

@@ -33,11 +33,6 @@ class Runner(unittest.TestCase):
     def lines(self):
         return (self.work / "ran").read_text().split()
 
-    def write_page(self, *suites):
-        rows = "".join(f"| area | {names} | passed | |\n" for names in suites)
-        header = "| area | suites | result | limits |\n|---|---|---|---|\n"
-        (self.work / "page").write_text(f"before\n**Tested version:**\n\n{header}{rows}\nafter\n")
-
     def edit_result(self, suite, **values):
         stored = self.work / f"{suite}.json"
         stored.write_text(json.dumps(json.loads(stored.read_text()) | values))
@@ -45,9 +40,7 @@ class Runner(unittest.TestCase):
     def record(self):
         """Returns the page's result column."""
         self.assertEqual(self.run_suites("--record").returncode, 0)
-        text = (self.work / "page").read_text()
-        self.assertTrue(text.startswith("before\n") and text.endswith("|\n\nafter\n"), text)
-        return [line.split("|")[3].strip() for line in text.splitlines() if line.startswith("| area")][1:]
+        return [line.split("|")[5].strip() for line in (self.work / "page").read_text().splitlines() if line.startswith("| `")]
 
     def test_failure_has_a_junit_case_with_the_end_of_its_log(self):
         self.add("bad", r'printf "the \033[1mcause"; exit 3')
@@ -122,6 +115,14 @@ class Runner(unittest.TestCase):
         self.assertEqual((self.lines()[0], sorted(self.lines()[1:])), ("alone", ["first", "second", "third"]))
         self.assertEqual(self.run_suites("--tier", "test", "--minutes").stdout, "4\n")
 
+    def test_ha_suites_run_beside_a_small_one_but_never_beside_each_other(self):
+        for name in ("first", "second"):
+            command = f'mkdir ha; timeout 30 sh -c "until [ -e small ]; do sleep 0.1; done"; sleep 1; rmdir ha; echo {name} >>ran'
+            self.add(name, command, more="parallel = true\nha = true", seconds=120)
+        self.add("third", "touch small", more="parallel = true")
+        self.assertEqual((self.run_suites("--tier", "test").returncode, self.lines()), (0, ["first", "second"]))
+        self.assertEqual(self.run_suites("--tier", "test", "--minutes").stdout, "4\n")
+
     def test_result_names_the_binary(self):
         self.add("only", "true")
         self.command = ["env", "-u", "AGENT", f"KINDLING={self.work / 'table'}", *self.command]
@@ -133,7 +134,6 @@ class Runner(unittest.TestCase):
         self.add("first", "true", seconds=600)
         self.add("second", "true", "ci", seconds=601)
         self.add("third", "true", "soak", seconds=100_000)
-        self.write_page("`first`")
         errors = [line for line in self.run_suites("--check").stderr.splitlines() if "budget" in line]
         self.assertEqual(errors, ["the tier ci is expected to take 21 minutes, but its budget is 20; move a suite to a later tier"])
 
@@ -146,27 +146,21 @@ class Runner(unittest.TestCase):
 
     def test_check_names_tests_that_no_suite_runs(self):
         self.add("only", "true")
-        self.write_page("`other`", "")
         errors = self.run_suites("--check").stderr
         self.assertIn("test_upgrade.py: no suite runs the tests", errors)
         self.assertIn("tests/disk/update: no suite runs this test", errors)
-        for problem in ("unknown suite other", "no row for the suite only", "give the reason", "does not match"):
-            self.assertIn(problem, errors)
+        self.assertIn("page is outdated", errors)
 
     def test_status_shows_recorded_results_and_pending_omits_the_passed_suites(self):
         for name, command in (("good", "true"), ("bad", "exit 3"), ("optional", "echo skipped: no hardware"), ("new", "true")):
             self.add(name, f"echo {name} >>ran; {command}", "soak" if name == "new" else "release")
-        self.write_page("`good`", "`good`, `bad`, `new`", "`optional`", "`new`", "")
         self.run_suites("--keep-going", "good", "bad", "optional")
         for name in self.lines():
             self.edit_result(name, commit="abc")
-        soak, skipped = "*soak:* pending", "**untested**: `optional` (no hardware)"
-        failed = f"**failed**: `bad` (exited with 3); passed: `good`<br>{soak}: `new`"
-        self.assertEqual(self.record(), ["passed", failed, skipped, soak, "**untested**"])
-        self.assertRegex((self.work / "page").read_text(), r"Tested version:\*\* [0-9.]+, commit `abc`\.\n")
+        self.assertEqual(self.record(), ["passed on `abc`", "**failed**: exited with 3", "**untested**: no hardware", "pending"])
         self.edit_result("good", commit="def")
-        self.record()
-        self.assertIn("commit `abc`. These suites ran on another commit: `good`.", (self.work / "page").read_text())
+        self.assertEqual(self.record()[0], "passed on `def`")
+        self.assertRegex((self.work / "page").read_text(), r"Tested version:\*\* [0-9.]+, commit `abc`\.")
         self.run_suites("--tier", "release", "new", "--pending", "--keep-going")
         self.assertEqual(self.lines()[3:], ["bad", "optional", "new"])
         self.assertEqual(self.run_suites("--pending", "good").returncode, 0)
@@ -181,24 +175,22 @@ class Runner(unittest.TestCase):
     def test_nothing_is_recorded_until_the_release_check_has_ended(self):
         self.add("first", "true")
         self.add("last", "true", "release")
-        self.write_page("`first`", "`last`")
         self.run_suites("first")
         self.edit_result("first", commit="abc")
         self.assert_not_recorded("last: it has not run")
         self.run_suites("--tier", "release", "--resume")
         self.edit_result("last", commit="abc")
-        self.assertEqual(self.record(), ["passed", "passed"])
+        self.assertEqual(self.record(), ["passed on `abc`"] * 2)
 
     def test_status_accepts_only_a_complete_run_of_a_commit_and_of_the_current_command(self):
         self.add("only", "true")
-        self.write_page("`only`")
         self.run_suites("only")
         self.edit_result("only", commit=None, source="another checkout")
         self.assert_not_recorded("uncommitted changes")
         self.edit_result("only", commit="abc", status="interrupted")
         self.assert_not_recorded("interrupted")
         self.edit_result("only", status="passed")
-        self.assertEqual(self.record(), ["passed"])
+        self.assertEqual(self.record(), ["passed on `abc`"])
         self.edit_result("only", status="failed", finished="2000-01-01T00:00:00Z")
         self.assert_not_recorded("a later result")
         (self.work / "table").unlink()
@@ -208,14 +200,13 @@ class Runner(unittest.TestCase):
 
     def test_untested_suite_still_runs_and_its_failure_cannot_be_hidden(self):
         self.add("large", "exit 3")
-        self.write_page("`large`")
         self.assertEqual(self.run_suites("--untested", " ", "large").returncode, 2)
         self.assertEqual(self.run_suites("--untested", "too few CPUs", "large").returncode, 0)
         self.edit_result("large", commit="abc")
-        self.assertEqual(self.record(), ["**untested**: `large` (too few CPUs)"])
+        self.assertEqual(self.record(), ["**untested**: too few CPUs"])
         self.assertEqual(self.run_suites("--tier", "test", "--pending").returncode, 1)
         self.edit_result("large", commit="abc")
-        self.assertEqual(self.record(), ["**failed**: `large` (exited with 3)"])
+        self.assertEqual(self.record(), ["**failed**: exited with 3"])
         self.assertIn("has a result for large", self.run_suites("--untested", "too few CPUs", "large").stderr)
         self.assertIn("**failed**", (self.work / "page").read_text())
 

@@ -1,5 +1,6 @@
 """Bakes the images that the system tests boot. tools/test-image caches them by their inputs."""
 
+import fcntl
 import functools
 import os
 import re
@@ -53,6 +54,8 @@ def bake(kubernetes=None, disk=False, **options):
     variables = options | {"TREE_ONLY": "" if disk else "1"} | ({"KUBERNETES_VERSION": kubernetes} if kubernetes else {})
     baked = not (kubernetes or options) and os.environ.get("TEST_IMAGE")
     directory = baked or script_output("tools/test-image", "--named", **variables)
+    # Until this process exits, the bakes of a concurrent suite do not remove the image.
+    fcntl.flock(os.open(ROOT / directory, os.O_RDONLY), fcntl.LOCK_SH)
     return Image(ROOT / directory, kubectl_of(kubernetes), options | {"disk": disk})
 
 

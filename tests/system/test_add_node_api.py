@@ -19,7 +19,7 @@ def test_manual_adds_the_node_api(unstarted):
     cluster.up()
     scenarios.check_bootstrap(cluster)
 
-    manual.follow(cluster, "certificates-and-secrets", "Enable the node API on an existing cluster")
+    manual.follow(cluster, "../CHANGELOG", "Enable the node API")
     for node in cluster.nodes:
         node.power("off")
         node.attach_seed()

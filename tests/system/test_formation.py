@@ -64,8 +64,8 @@ def isolate_all(cluster):
         disturbances.set_port(node, "nomaster")
 
 
-@pytest.mark.parametrize("moment", MOMENTS)
-@pytest.mark.parametrize("who", ["first", "all"])
+# agent/tests/agent/formation.rs has the other combinations, on the in-memory host.
+@pytest.mark.parametrize(("who", "moment"), [*(("first", moment) for moment in MOMENTS), ("all", "etcd-log")])
 def test_nodes_are_cut_off(unstarted, who, moment):
     with forming(unstarted):
         unstarted.power("on", unstarted.nodes)

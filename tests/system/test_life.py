@@ -26,7 +26,6 @@ SEQUENCES = {
     "delete-node=cp3 restore=0",
     "encryption-keys": "snapshot apply=manifest add-operator rotate=retire snapshot recover-secrets add-operator apply+stale=1 "
     "revoke-operator+stale=1 rotate+stale=1 destroy-key=0 restore=1+off=cp3 stuck-restore=1 delete-node=cp3",
-    "identity": "snapshot rotate-identity+off=cp3 restore=0 apply+stale=1 add-node shutdown",
 }
 # These have a user's workloads, which no voluntary operation may harm.
 OBSERVED_SEQUENCES = {

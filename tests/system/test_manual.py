@@ -213,7 +213,7 @@ def remove_nodes(cluster):
 def test_removal_of_nodes_and_care_of_the_secrets(cluster):
     remove_nodes(cluster)
     directory, secrets = cluster.directory, cluster.kindling.secrets_file
-    follow(cluster, "certificates-and-secrets", "Enable the node API on an existing cluster")
+    follow(cluster, "../CHANGELOG", "Enable the node API")
     follow(cluster, "certificates-and-secrets", "The bootstrap token")
     follow(cluster, "certificates-and-secrets", "Encrypt the secrets")
 

@@ -9,7 +9,7 @@ from manual import blocks
 FOLLOWED = {
     section
     for path in ROOT.glob("tests/system/test_*.py")
-    for section in re.findall(r'follow\(cluster, "([\w-]+)", "([^"]+)"', path.read_text())
+    for section in re.findall(r'follow\(cluster, "([\w./-]+)", "([^"]+)"', path.read_text())
 }
 # test_deploy.py runs these commands, which need a hypervisor.
 ELSEWHERE = {"2. Deploy it", "Replace a node"}

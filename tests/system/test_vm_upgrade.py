@@ -2,7 +2,7 @@
 
 import pytest
 import upgrades
-from checks import assert_pod_network, cordoned
+from checks import assert_pod_network, assert_streams, cordoned
 from commands import ROOT, eventually, retry, run
 from upgrades import PREVIOUS
 from workloads import is_ready
@@ -23,6 +23,7 @@ def assert_works(cluster, image):
     assert cordoned(cluster) == set()
     cluster.kubectl("get", "configmap", "written-before")
     assert_pod_network(cluster)
+    retry(lambda: assert_streams(cluster.nodes[0]), 150)
 
 
 @pytest.mark.topology("demo-single", driver="qemu", kubernetes=PREVIOUS)
