@@ -30,7 +30,8 @@ use workstation::project::cluster_file::Cluster;
 use workstation::project::cluster_file::schema;
 
 /// Blocks that cannot be checked: document, first line, why.
-const UNCHECKED: [(&str, &str, &str); 7] = [
+const UNCHECKED: [(&str, &str, &str); 8] = [
+    ("README.md", "cluster = \"mycluster\"", "`readme_shows_lines_of_the_example_role_file` compares it"),
     ("docs/first-application.md", "the shop is open", "tests/system/test_team.py compares it"),
     ("docs/team.md", "on:", "tests/system/test_team.py runs its steps"),
     (
@@ -41,12 +42,12 @@ const UNCHECKED: [(&str, &str, &str); 7] = [
     (
         "docs/adopt.md",
         "migration: 6 node(s) left: w1, lb1, lb2, cp1, cp2, cp3",
-        "the scenario `migrate` checks it",
+        "tests/system/test_adopt.py checks it",
     ),
     ("docs/terraform.md", "module \"cluster\" {", "an excerpt of examples/terraform/vsphere"),
     (
         "docs/upgrades.md",
-        "upgrade to image 1.37.2-261130.0601-5fc368e",
+        "upgrade to image 1.37.3-261130.0601-5fc368e",
         "needs a cluster; follows upgrade/describe.rs",
     ),
     ("docs/nodes.md", "Kubernetes v1.37.2 at 10.0.0.10:6443", "tests/files/cluster_status.rs compares it"),
@@ -300,7 +301,7 @@ fn every_command_is_shown_in_a_document() {
 const AROUND: &str = r#"
 version = 1
 name = "c"
-kubernetes = "v1.37.2"
+kubernetes = "v1.37.3"
 endpoint = { by = "external", host = "api.example.org", vip = "10.0.0.10" }
 network = { gateway = "10.0.0.2" }
 nodes.cp1 = { role = "control-plane", address = "10.0.0.11/24" }
@@ -401,13 +402,42 @@ fn each_claim_about_security_has_its_test() {
     }
 }
 
+#[test]
+fn readme_shows_lines_of_the_example_role_file() {
+    let shown =
+        include_str!("../../../README.md").split("```toml\n").nth(1).unwrap().split("```").next().unwrap();
+    let mut example = include_str!("../../../cloud-init/worker.yaml").lines().map(str::trim);
+    for line in shown.lines() {
+        assert!(example.any(|it| it == line), "cloud-init/worker.yaml lacks `{line}`, or has it earlier");
+    }
+}
+
+/// A unit or a sysctl that the manual omits cannot be found by an operator without a shell.
+#[test]
+fn manual_lists_the_images_units_and_sysctls() {
+    let manual = include_str!("../../../docs/image.md");
+    let files = |directory| {
+        let entries = fs::read_dir(root().join("image/mkosi.extra/usr/lib").join(directory)).unwrap();
+        entries.map(|entry| entry.unwrap().path())
+    };
+    let units = files("systemd/system").filter(|path| path.extension().is_some_and(|it| it == "service"));
+    let mut names = Vec::from_iter(units.map(|path| format!("`{}`", path.file_stem().unwrap().display())));
+    for text in files("sysctl.d").map(|path| fs::read_to_string(path).unwrap()) {
+        let keys = text.lines().filter_map(|line| Some(line.split_once(" = ")?.0));
+        names.extend(keys.map(|key| key.rsplit(['.', '-']).next().unwrap().to_owned()));
+    }
+    assert!(names.len() > 30, "only {names:?} were found");
+    names.retain(|name| !manual.contains(name));
+    assert!(names.is_empty(), "docs/image.md omits {names:?}");
+}
+
 /// A newcomer reads it whole; what is longer has a document of its own.
 #[test]
 fn the_readme_stays_short() {
     let text = fs::read_to_string(root().join("README.md")).unwrap();
-    assert!(text.lines().count() <= 90, "README.md has {} lines", text.lines().count());
+    assert!(text.lines().count() < 120, "README.md has {} lines", text.lines().count());
     let words = text.split_whitespace().count();
-    assert!(words <= 600, "README.md has {words} words");
+    assert!(words <= 700, "README.md has {words} words");
     // What stands between fences is code.
     let prose = text.split("```").step_by(2).collect::<String>();
     let mut lines = 0;

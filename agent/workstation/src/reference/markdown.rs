@@ -10,8 +10,8 @@ const HEAD: &str = "\
 # The cluster file
 
 `cluster.toml` describes the whole cluster. Keys and passwords are stored separately, in `secrets.toml`. `kindling new`
-creates a commented template, `kindling check` reports all errors in the file, and `kindling explain KEY` prints the
-descriptions below in the terminal.
+creates both, and with `--example template` adds every key as a comment. `kindling check` reports all errors in the file, and
+`kindling explain KEY` prints the descriptions below in the terminal.
 
 Editors can validate and autocomplete the file. `kindling new` writes a JSON Schema to the same directory and references it
 in the first line, which Taplo and its extensions (Even Better TOML) read. `kindling schema cluster` prints the schema.

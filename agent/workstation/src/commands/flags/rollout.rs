@@ -50,7 +50,7 @@ fn health_timeout(text: &str) -> Result<Duration, DurationError> {
 
 #[derive(Debug, clap::Args)]
 pub struct OverrideFlags {
-    /// Leave this worker unchanged; may be repeated
+    /// Leave this worker unchanged; `apply` and `reboot` also accept a load balancer or an external etcd node; may be repeated
     #[arg(long, value_name = "NODE")]
     skip: Vec<String>,
     /// Drain this node by deleting its pods, ignoring their PodDisruptionBudgets; may be repeated
