@@ -3,6 +3,7 @@
 import pytest
 from commands import ROOT, eventually, run
 from libvirtd import FOLDER, running
+from vm_worker import copy_root_hash
 from workloads import pod, pod_spec
 
 BOOT_SECONDS = 1800
@@ -54,9 +55,7 @@ def assert_has_no_seed(host):
 def test_worker_is_deployed_survives_a_power_cut_and_keeps_its_data_through_a_replacement(unstarted, host):
     kindling, kubectl = unstarted.kindling.with_environment(LIBVIRT_DEFAULT_URI=host.uri), unstarted.kubectl
     options = ["--yes", "--image", unstarted.image.directory, "--timeout", f"{BOOT_SECONDS}s"]
-    # Nodes with one image version must have one root hash. The container runs the disk's tree, but without dm-verity.
-    root_hash = (unstarted.image.directory / "kindling.roothash").read_text().strip()
-    kubectl("annotate", "node", "cp1", f"kindling/root-hash={root_hash}")
+    copy_root_hash(unstarted.control_planes[0])
     kindling.append(WORKER)
     kindling("deploy", "w1", *options, timeout=2 * BOOT_SECONDS)
     first_boot, first_uuid = boot_id(kubectl), host("domuuid", DOMAIN)

@@ -11,6 +11,13 @@ OVMF = Path("/usr/share/OVMF")
 BOOT_SECONDS = 2000
 
 
+def copy_root_hash(container):
+    """A container has no dm-verity root. Beside a VM of the same image, `kindling status` would report that."""
+    container.run("kindling", "status", "--wait=120")
+    cluster = container.cluster
+    return cluster.kubectl("annotate", "--overwrite", "node", container.name, f"kindling/root-hash={cluster.image.root_hash}")
+
+
 class Vm:
     def __init__(self, cluster, options=()):
         """Powers the containers on, and boots the VM."""
@@ -51,4 +58,6 @@ class Vm:
         self._boot()
 
     def wait_until_healthy(self):
-        eventually(lambda: self.cluster.kindling("status"), BOOT_SECONDS)
+        for node in self.cluster.control_planes:
+            eventually(lambda node=node: copy_root_hash(node), BOOT_SECONDS)
+        self.cluster.wait_until_healthy(BOOT_SECONDS)
