@@ -15,6 +15,9 @@ pub const MAX_VALUES: usize = 1_000_000;
 pub const MAX_EXPANDED_BYTES: usize = 16 << 20;
 
 const MERGE_KEY: &str = "<<";
+/// libyaml-safer 0.3.0 panics if a block scalar's last line has no line break. This line break is added instead of `\n`,
+/// because it stays recognizable in the scalar's value.
+const ADDED_BREAK: &str = "\u{2028}";
 
 /// The message continues a sentence that starts with the file's name. It quotes nothing, because the text may have secrets.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -127,17 +130,28 @@ impl Reader {
     fn parse(&mut self, text: &str, first_line: usize) -> Result<Option<Rc<Node>>, TreeError> {
         self.open.clear();
         self.anchors.clear();
-        let (mut parser, mut input) = (Parser::new(), text.as_bytes());
+        let terminated = [text, if text.ends_with('\n') { "" } else { ADDED_BREAK }].concat();
+        let (mut parser, mut input) = (Parser::new(), terminated.as_bytes());
         parser.set_input_string(&mut input);
         let mut root = None;
         for event in parser {
-            let event = event.map_err(|error| TreeError {
-                line: first_line + error.problem_mark().map_or(0, |mark| mark.line as usize),
+            let mut event = event.map_err(|error| TreeError {
+                line: first_line
+                    + error
+                        .problem_mark()
+                        .map_or(0, |mark| mark.line as usize - usize::from(mark.index > text.len() as u64)),
                 cause: format!(
                     "has invalid YAML ({})",
                     Vec::from_iter(error.context().into_iter().chain([error.problem()])).join(": ")
                 ),
             })?;
+            if event.end_mark.index > text.len() as u64 {
+                event.end_mark.index = text.len() as u64;
+                event.start_mark.index = event.start_mark.index.min(event.end_mark.index);
+                if let EventData::Scalar { value, .. } = &mut event.data {
+                    value.truncate(value.strip_suffix(ADDED_BREAK).unwrap_or(value).len());
+                }
+            }
             let line = first_line + event.start_mark.line as usize;
             let node = self.read(event).map_err(|cause| TreeError { line, cause })?;
             if let Some(node) = node.filter(|it| !matches!(**it, Node::Scalar { text: None, .. }))
@@ -218,5 +232,31 @@ impl Reader {
         } else {
             Ok(size)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The values are those of PyYAML, which cloud-init uses.
+    #[test]
+    fn scalar_may_end_without_a_line_break() {
+        for (text, value) in [
+            ("a: |\n  x", "x"),
+            ("a: |\n  x\n", "x\n"),
+            ("a: |-\n  x", "x"),
+            ("a: |+\n  x\n  ", "x\n"),
+            ("a: |\n  x \n ", "x \n"),
+            ("a: |\n  x\n   ", "x\n "),
+            ("a: >\n  x\n  y", "x y"),
+            ("a: |", ""),
+            ("a: x", "x"),
+        ] {
+            let root = Reader::default().document(text, 1).unwrap().unwrap();
+            assert_eq!(root.at(&["a"]), Some(value), "{text:?}");
+            assert!(root.get("a").unwrap().span().unwrap().end <= text.len(), "{text:?}");
+        }
+        assert_eq!(Reader::default().document("a: b\nc: 'd", 1).unwrap_err().line, 2);
     }
 }
