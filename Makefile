@@ -91,7 +91,7 @@ test-release: ## Check a release; takes hours, and resumes (root)
 	tests/run release $(SUITES)
 
 .PHONY: test-soak
-test-soak: ## Run the further combinations, or SUITES="NAME ...", with release binaries; takes a day, and resumes (root)
+test-soak: ## Run the further combinations, or SUITES="NAME ...", with release binaries; takes nine hours, and resumes (root)
 	tests/run soak $(SUITES)
 
 .PHONY: test-quick
