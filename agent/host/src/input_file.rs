@@ -11,6 +11,9 @@ use model::digest::hex;
 /// The most bytes of a file that a person or `kindling render` writes: a hundred times what a cluster of a thousand machines has.
 pub const WRITTEN: u64 = 1 << 20;
 const CHUNK_BYTES: usize = 1 << 20;
+/// The remedy for a file with keys that other users can read.
+pub const MAKE_PRIVATE: &str =
+    "run `chmod 0600` on the file; if other users had access to it, generate new secrets";
 
 /// The content of a file. One of more than `most` bytes is an error, and so is a device that never ends.
 pub fn read(path: &Path, most: u64) -> io::Result<Vec<u8>> {

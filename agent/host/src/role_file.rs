@@ -48,7 +48,7 @@ pub fn load(path: &Path, host: &dyn Host) -> Result<(NodeSpec, Report), Report> 
             true => {
                 "boot the node with a new disk and an unmodified seed from `kindling render`, which sets mode 0600; if other users had access, generate new secrets"
             }
-            false => "run `chmod 0600` on the file; if other users had access to it, generate new secrets",
+            false => input_file::MAKE_PRIVATE,
         },
     );
     report.problems.splice(0..0, open.problems);

@@ -86,7 +86,7 @@ pub fn read_private(path: &Path, missing: &str) -> Result<Source, Report> {
                 format!(
                     "permissions {mode:04o} are too open: other users can read or modify the secrets in this file"
                 ),
-                "run `chmod 0600` on the file; if other users had access to it, generate new secrets",
+                input_file::MAKE_PRIVATE,
             ));
         }
     }

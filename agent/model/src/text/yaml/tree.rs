@@ -3,10 +3,13 @@
 //! An alias shares its anchor's node, and the parser stops at the first event beyond a limit.
 
 use std::collections::BTreeMap;
+use std::io::Read;
 use std::ops::Range;
 use std::rc::Rc;
 
 use libyaml_safer::{Event, EventData, MappingStyle, Parser, ScalarStyle};
+
+use crate::text::hidden::BYTE_ORDER_MARK;
 
 pub const MAX_DEPTH: usize = 100;
 pub const MAX_ANCHORS: usize = 100_000;
@@ -130,27 +133,30 @@ impl Reader {
     fn parse(&mut self, text: &str, first_line: usize) -> Result<Option<Rc<Node>>, TreeError> {
         self.open.clear();
         self.anchors.clear();
-        let terminated = [text, if text.ends_with('\n') { "" } else { ADDED_BREAK }].concat();
-        let (mut parser, mut input) = (Parser::new(), terminated.as_bytes());
-        parser.set_input_string(&mut input);
+        // The parser skips a byte order mark, and counts its offsets from there.
+        let parsed = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text).len() as u64;
+        let mut parser = Parser::new();
+        parser
+            .set_input(text.as_bytes().chain(if text.ends_with('\n') { "" } else { ADDED_BREAK }.as_bytes()));
         let mut root = None;
         for event in parser {
             let mut event = event.map_err(|error| TreeError {
                 line: first_line
                     + error
                         .problem_mark()
-                        .map_or(0, |mark| mark.line as usize - usize::from(mark.index > text.len() as u64)),
+                        .map_or(0, |mark| mark.line as usize - usize::from(mark.index > parsed)),
                 cause: format!(
                     "has invalid YAML ({})",
                     Vec::from_iter(error.context().into_iter().chain([error.problem()])).join(": ")
                 ),
             })?;
-            if event.end_mark.index > text.len() as u64 {
-                event.end_mark.index = text.len() as u64;
-                event.start_mark.index = event.start_mark.index.min(event.end_mark.index);
-                if let EventData::Scalar { value, .. } = &mut event.data {
-                    value.truncate(value.strip_suffix(ADDED_BREAK).unwrap_or(value).len());
-                }
+            if event.end_mark.index > parsed
+                && let EventData::Scalar { value, .. } = &mut event.data
+            {
+                value.truncate(value.strip_suffix(ADDED_BREAK).unwrap_or(value).len());
+            }
+            for mark in [&mut event.start_mark, &mut event.end_mark] {
+                mark.index = mark.index.min(parsed) + (text.len() as u64 - parsed);
             }
             let line = first_line + event.start_mark.line as usize;
             let node = self.read(event).map_err(|cause| TreeError { line, cause })?;
@@ -252,11 +258,19 @@ mod tests {
             ("a: >\n  x\n  y", "x y"),
             ("a: |", ""),
             ("a: x", "x"),
+            ("\u{feff}a: |\n  x", "x"),
         ] {
             let root = Reader::default().document(text, 1).unwrap().unwrap();
             assert_eq!(root.at(&["a"]), Some(value), "{text:?}");
             assert!(root.get("a").unwrap().span().unwrap().end <= text.len(), "{text:?}");
         }
         assert_eq!(Reader::default().document("a: b\nc: 'd", 1).unwrap_err().line, 2);
+    }
+
+    #[test]
+    fn span_counts_a_byte_order_mark() {
+        let text = "\u{feff}a: x\nb: y";
+        let root = Reader::default().document(text, 1).unwrap().unwrap();
+        assert_eq!(["a", "b"].map(|key| &text[root.get(key).unwrap().span().unwrap()]), ["x", "y"]);
     }
 }
