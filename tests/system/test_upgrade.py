@@ -1,5 +1,6 @@
 """Upgrades that succeed: of the image alone, and to the next minor version of Kubernetes."""
 
+import json
 import re
 import shutil
 import time
@@ -116,7 +117,8 @@ def test_upgrade_that_is_aborted_before_kubeadm_starts_again(cluster):
         with cluster.kindling.started("upgrade", image.update, "--yes", "--json") as command:
             command.read_until('"checking-health"')
             eventually(lambda: cluster.kindling("rollout", "abort"), 60)
-            assert '"state":"aborted"' in command.finish().splitlines()[-1]
+            # The output has standard error too.
+            assert json.loads(re.findall(r"(?m)^\{.*", command.finish())[-1])["state"] == "aborted"
         plan = cluster.kindling.json("upgrade", image.update, "--dry-run")
         assert (plan["from"], plan["refusals"]) == (previous.kubernetes, [])
         upgrade(cluster, image.update, "--yes")

@@ -35,7 +35,8 @@ def refusals(pods):
 class Workloads:
     def __init__(self, directory):
         self.directory = directory
-        directory.kubectl("apply", "-f", str(Path(__file__).resolve().with_suffix(".yaml"))).succeeds()
+        # The objects are in two namespaces.
+        directory.kubectl("apply", "--namespace=", "-f", str(Path(__file__).resolve().with_suffix(".yaml"))).succeeds()
         eventually(self.check, 120)
 
     def pods(self):
