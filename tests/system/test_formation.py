@@ -64,7 +64,7 @@ def isolate_all(cluster):
         disturbances.set_port(node, "nomaster")
 
 
-# agent/tests/agent/formation.rs has the other combinations, on the in-memory host.
+# All nodes are cut off at one moment only. agent/tests/agent/formation.rs has random partitions, without a real etcd.
 @pytest.mark.parametrize(("who", "moment"), [*(("first", moment) for moment in MOMENTS), ("all", "etcd-log")])
 def test_nodes_are_cut_off(unstarted, who, moment):
     with forming(unstarted):

@@ -49,6 +49,13 @@ def rotate(cluster):
     return previous
 
 
+def assert_refused_without(cluster, node):
+    before = cluster.kindling.secrets_file.read_text()
+    refusal = cluster.kindling("secrets", "rotate-identity", "--yes", exit=FAILURE).output
+    assert_matches(refusal, f"power the node on, or replace it: .*--node {node.name}")
+    assert "--skip" not in refusal and cluster.kindling.secrets_file.read_text() == before
+
+
 @pytest.mark.topology("stacked")
 def test_previous_credentials_are_refused_also_after_a_restore_and_a_reboot(cluster):
     previous, second = rotate(cluster), cluster.control_planes[1]
@@ -56,6 +63,7 @@ def test_previous_credentials_are_refused_also_after_a_restore_and_a_reboot(clus
     logs = ["logs", "--namespace=kube-system", "--selector=k8s-app in (kube-dns, kube-proxy)", "--tail=-1"]
     eventually(lambda: "unknown authority" not in cluster.kubectl(*logs).stdout, 30)
     second.power("off")
+    retry(lambda: assert_refused_without(cluster, second), 60)
     second.power("on")
     cluster.wait_until_healthy()
     retry(lambda: previous.assert_all(REFUSED), 10)
@@ -63,7 +71,8 @@ def test_previous_credentials_are_refused_also_after_a_restore_and_a_reboot(clus
 
 
 @pytest.mark.topology("stacked")
-def test_node_loses_power_while_it_replaces_its_certificates(cluster):
+@pytest.mark.consumes_cluster
+def test_node_loses_power_while_it_replaces_its_certificates_and_a_new_worker_joins(cluster):
     previous = Credentials(cluster)
     with api_clients(cluster, max_lost=1000, every="100ms"), cluster.kindling.started("secrets", "rotate-identity", "--yes") as rotation:
         rotation.read_until("^phase sign")
@@ -75,6 +84,10 @@ def test_node_loses_power_while_it_replaces_its_certificates(cluster):
         node.power("on")
         rotation.finish()
     assert_rotated(cluster, previous)
+    cluster.kindling.set({"nodes.node2": {"role": "worker", "address": "10.0.0.105/24"}})
+    cluster.kindling("apply", "--yes")
+    cluster.up()
+    assert_working(cluster)
 
 
 @pytest.mark.topology("external-etcd-balanced")
