@@ -50,10 +50,14 @@ def rotate(cluster):
 
 
 def assert_refused_without(cluster, node):
+    def refusal():
+        output = cluster.kindling("secrets", "rotate-identity", "--yes", exit=FAILURE).output
+        assert_matches(output, f"power the node on, or replace it: .*--node {node.name}")
+        return output
+
     before = cluster.kindling.secrets_file.read_text()
-    refusal = cluster.kindling("secrets", "rotate-identity", "--yes", exit=FAILURE).output
-    assert_matches(refusal, f"power the node on, or replace it: .*--node {node.name}")
-    assert "--skip" not in refusal and cluster.kindling.secrets_file.read_text() == before
+    assert "--skip" not in retry(refusal, 60)
+    assert cluster.kindling.secrets_file.read_text() == before
 
 
 @pytest.mark.topology("stacked")
@@ -63,7 +67,7 @@ def test_previous_credentials_are_refused_also_after_a_restore_and_a_reboot(clus
     logs = ["logs", "--namespace=kube-system", "--selector=k8s-app in (kube-dns, kube-proxy)", "--tail=-1"]
     eventually(lambda: "unknown authority" not in cluster.kubectl(*logs).stdout, 30)
     second.power("off")
-    retry(lambda: assert_refused_without(cluster, second), 60)
+    assert_refused_without(cluster, second)
     second.power("on")
     cluster.wait_until_healthy()
     retry(lambda: previous.assert_all(REFUSED), 10)
