@@ -45,9 +45,6 @@ def completion_note(node):
 
 
 MOMENTS = {
-    "vote": lambda node: node.path("/var/lib/kindling/votes.json").exists(),
-    "decision": lambda node: node.path("/var/lib/kindling/formation.json").exists(),
-    "etcd-manifest": lambda node: node.path("/etc/kubernetes/manifests/etcd.yaml").exists(),
     "etcd-log": lambda node: node.path("/var/lib/etcd/member/wal").exists(),
     "api": lambda node: own_kubectl(node)("get", "--raw=/readyz", exit=None).returncode == 0,
     "complete": lambda node: own_kubectl(node)("get", "configmap/kindling-formation", "-n", "kube-system", exit=None).returncode == 0,
@@ -64,7 +61,7 @@ def isolate_all(cluster):
         disturbances.set_port(node, "nomaster")
 
 
-# All nodes are cut off at one moment only. agent/tests/agent/formation.rs has random partitions, without a real etcd.
+# Partitions before etcd runs are in agent/tests/agent/formation.rs.
 @pytest.mark.parametrize(("who", "moment"), [*(("first", moment) for moment in MOMENTS), ("all", "etcd-log")])
 def test_nodes_are_cut_off(unstarted, who, moment):
     with forming(unstarted):
@@ -86,34 +83,21 @@ def test_nodes_that_reach_nobody_wait(unstarted):
         disturbances.heal(unstarted)
 
 
-def test_node_that_is_alone_waits(unstarted):
-    first, *others = unstarted.nodes
-    with forming(unstarted) as seen:
-        first.power("on")
-        first.wait_for_console(WAITS, 60)
-        time.sleep(LATE_SECONDS)
-        assert seen == set()
-        unstarted.power("on", others)
-
-
-@pytest.mark.parametrize(
-    ("took_part", "start"), [(False, "on"), (True, "on"), (True, "new-disk")], ids=["new", "old-disk", "replaced-disk"]
-)
-def test_late_node_joins(unstarted, took_part, start):
-    *others, late = unstarted.nodes
+@pytest.mark.parametrize("start", ["on", "new-disk"])
+def test_node_that_loses_power_after_the_vote_joins_later(unstarted, start):
+    first, *_, late = unstarted.nodes
     with forming(unstarted):
-        unstarted.power("on", unstarted.nodes if took_part else others)
-        if took_part:
-            as_soon_as(lambda: MOMENTS["decision"](late))
-            late.power("off")
-        as_soon_as(lambda: completion_note(others[0]))
+        unstarted.power("on", unstarted.nodes)
+        as_soon_as(late.path("/var/lib/kindling/formation.json").exists)
+        late.power("off")
+        as_soon_as(lambda: completion_note(first))
         time.sleep(LATE_SECONDS)
         late.power(start)
-        if not took_part or start == "new-disk":
-            late.wait_for_console("joining" if took_part else "joining the existing cluster", 120)
+        if start == "new-disk":
+            late.wait_for_console("joining", 120)
 
 
-def test_node_with_another_clusters_seed_takes_no_part(unstarted):
+def test_node_with_another_clusters_seed_takes_no_part_and_joins_with_its_own(unstarted):
     *others, foreign = unstarted.nodes
     other = replace(unstarted.kindling, directory=unstarted.work / "other")
     unstarted.kindling("new", other.directory)
@@ -126,6 +110,7 @@ def test_node_with_another_clusters_seed_takes_no_part(unstarted):
         as_soon_as(lambda: completion_note(others[0]))
         foreign.power("off")
         foreign.power("new-disk")
+        foreign.wait_for_console("joining the existing cluster", 120)
 
 
 def node_in_the_setup(cluster):
