@@ -44,15 +44,9 @@ fn redact_at_depth(bytes: &[u8], depth: usize) -> Option<Vec<u8>> {
     (text != bytes).then_some(text)
 }
 
-/// Returns the position of the first occurrence of `needle` in `text`, at or after `from`. If the input is valid UTF-8,
-/// uses `str::find`, which is faster than comparing bytes at each position.
+/// Returns the position of the first occurrence of `needle` in `text`, at or after `from`.
 fn find(text: &[u8], needle: &[u8], from: usize) -> Option<usize> {
-    let rest = text.get(from..)?;
-    let at = match (std::str::from_utf8(rest), std::str::from_utf8(needle)) {
-        (Ok(rest), Ok(needle)) => rest.find(needle),
-        _ => rest.windows(needle.len()).position(|window| window == needle),
-    };
-    at.map(|at| from + at)
+    memchr::memmem::find(text.get(from..)?, needle).map(|at| from + at)
 }
 
 /// The maximum number of nested layers that are decoded to find secrets. The whole user-data, one of its parts and a
