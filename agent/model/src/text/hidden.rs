@@ -7,7 +7,7 @@ use icu_properties::CodePointMapData;
 use icu_properties::props::GeneralCategory as Category;
 
 /// The TOML and YAML parsers accept this character at the start of a file.
-pub(super) const BYTE_ORDER_MARK: char = '\u{feff}';
+pub const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// The longest text that [`short`] leaves whole, in characters: more than any message of Kindling's own.
 const LONGEST: usize = 2000;

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use serde::de::IgnoredAny;
 
+use crate::text::hidden::BYTE_ORDER_MARK;
 use crate::text::yaml::tree::{Node, Reader, TreeError};
 
 const SEPARATOR: &str = "---";
@@ -82,7 +83,7 @@ fn yaml_documents(text: &str) -> impl Iterator<Item = (usize, Cow<'_, str>)> {
             }
             end = offset;
         }
-        (start < offset).then(|| (start, text[start..end].trim_start_matches('\u{feff}').into()))
+        (start < offset).then(|| (start, text[start..end].trim_start_matches(BYTE_ORDER_MARK).into()))
     })
 }
 

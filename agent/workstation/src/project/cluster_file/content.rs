@@ -14,6 +14,7 @@ use model::role::manifest::{MAX_MANIFEST_BYTES, Manifest, Mode};
 use model::role::setup::File;
 use model::role::types::DnsName;
 use model::role::types::{Encoded, FileName, Multiline};
+use model::text::hidden::BYTE_ORDER_MARK;
 use model::text::input::Section;
 use model::text::output::short_list;
 
@@ -143,7 +144,7 @@ impl Content {
         Some(Self {
             name: name?,
             source,
-            content: content.trim_start_matches('\u{feff}').replace("\r\n", "\n"),
+            content: content.trim_start_matches(BYTE_ORDER_MARK).replace("\r\n", "\n"),
         })
     }
 
