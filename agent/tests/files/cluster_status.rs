@@ -1,14 +1,16 @@
 //! `kindling status`, on what the API of a real cluster answered: a control plane and two workers, and its Nodes again
 //! after one machine was powered off (`data/survey/record`).
 
+mod dns;
 mod nodes;
+mod ports;
+mod snapshots;
 mod workloads;
 
 use std::ops::{Deref, DerefMut};
 
 use host::api::objects::{Controller, Lease, List, Node, Pod, Time, Version};
 use model::node_api::views::NodeStatus;
-use model::role::{S3, Snapshots};
 use model::status::State;
 use model::text::input::Source;
 use serde::de::DeserializeOwned;
@@ -84,6 +86,10 @@ fn nodes(name: &str) -> Vec<Node> {
 fn recorded<T: DeserializeOwned>(name: &str) -> T {
     let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/survey").join(name);
     serde_json::from_slice(&std::fs::read(path).expect(name)).expect(name)
+}
+
+fn dns_pods(pods: &mut [Pod]) -> impl Iterator<Item = &mut Pod> {
+    pods.iter_mut().filter(|pod| pod.metadata.is_labelled("k8s-app", "kube-dns"))
 }
 
 fn answers() -> Case {
@@ -230,56 +236,6 @@ fn a_kubelet_that_does_not_renew_its_certificate_is_told() {
     assert!(notes.contains("unknown because they returned no metrics: w1"), "{notes}");
 }
 
-#[test]
-fn a_cluster_without_a_fresh_snapshot_is_told() {
-    let taken = |answers: &mut Case, hours: i64| {
-        let taken = Time(answers.now - Duration::hours(hours)).to_string();
-        node(answers, "cp1").metadata.annotations.insert("kindling/snapshot".into(), taken);
-    };
-    assert_eq!(after(|a| taken(a, 26)), ["etcd: the latest snapshot is 26 h old (taken on cp1)"]);
-    let mut fresh = answers();
-    taken(&mut fresh, 3);
-    assert!(
-        evaluate(&fresh).notes.contains(&"the latest etcd snapshot is 3 h old (taken on cp1)".to_owned())
-    );
-    let old = after(|a| node(a, "cp1").metadata.creation_timestamp = Some(Time(a.now - Duration::days(2))));
-    assert_eq!(old, ["etcd: no etcd member has taken a snapshot"]);
-}
-
-#[test]
-fn old_control_plane_nodes_of_an_adopted_cluster_owe_no_snapshot() {
-    let mut adopted = answers();
-    adopted.cluster.adopted = true;
-    let created = Time(adopted.now - Duration::days(2));
-    let metadata = &mut node(&mut adopted, "cp1").metadata;
-    metadata.creation_timestamp = Some(created);
-    metadata.labels.retain(|key, _| !key.starts_with("kindling"));
-    let status = evaluate(&adopted);
-    assert!(status.findings.iter().all(|it| it.about != "etcd"));
-    assert!(status.notes.iter().any(|it| it.ends_with("keep your own backups running")));
-}
-
-#[test]
-fn a_bucket_that_gets_no_snapshots_is_told() {
-    let word = |text: &str| text.to_owned();
-    let (endpoint, access_key) = (word("https://s3.test"), word("who"));
-    let s3 = S3 { endpoint, bucket: word("a"), region: word("b"), ca: None, access_key, secret_key: None };
-    let settings = Snapshots { s3: Some(s3), ..Snapshots::default() };
-    let with = |copied: Option<i64>| {
-        after(|a| {
-            a.cluster.snapshots = settings.clone();
-            let now = a.now;
-            let time = |hours| Time(now - Duration::hours(hours)).to_string();
-            let annotations = &mut node(a, "cp1").metadata.annotations;
-            annotations.insert("kindling/snapshot".into(), time(1));
-            annotations.extend(copied.map(|hours| ("kindling/snapshot-copied".into(), time(hours))));
-        })
-    };
-    assert!(with(Some(13)).is_empty());
-    assert_eq!(with(Some(40)), ["etcd: no snapshot from the last 40 h has been copied to the S3 bucket"]);
-    assert_eq!(with(None), ["etcd: no snapshot has been copied to the S3 bucket"]);
-}
-
 /// What a node says of itself is on one line, and steers no terminal.
 #[test]
 fn a_nodes_words_do_not_draw_on_the_screen() {
@@ -415,61 +371,6 @@ fn each_fault_is_told() {
     assert_eq!(noted, ["kubeadm-config: specifies Kubernetes 1.36, but the API server runs v1.37.2"]);
 }
 
-/// What CoreDNS ends with, as the API has it.
-fn looping(pod: &mut Pod) {
-    pod.status = of(json!({ "phase": "Running", "containerStatuses": [
-        { "ready": false, "state": { "waiting": { "reason": "CrashLoopBackOff" } } }] }));
-}
-
-fn dns_pods(pods: &mut [Pod]) -> impl Iterator<Item = &mut Pod> {
-    pods.iter_mut().filter(|pod| pod.metadata.is_labelled("k8s-app", "kube-dns"))
-}
-
-#[test]
-fn cluster_dns_that_is_not_available_is_told_once_and_a_part_of_it_by_its_pod() {
-    let all = after(|a| dns_pods(&mut a.pods).for_each(looping));
-    assert_eq!(all, ["cluster DNS: not available: CrashLoopBackOff"]);
-
-    let one = after(|a| dns_pods(&mut a.pods).take(1).for_each(looping));
-    assert!(one.len() == 1 && one[0].starts_with("pod coredns-"), "{one:?}");
-
-    let unled = after(|a| a.dns_slices.clear());
-    assert!(
-        unled.len() == 1 && unled[0].contains("has not added them to the endpoints of the kube-dns Service"),
-        "{unled:?}"
-    );
-
-    let gone = after(|a| {
-        a.deployments.clear();
-        a.pods.retain(|pod| !pod.metadata.is_labelled("k8s-app", "kube-dns"));
-    });
-    assert_eq!(gone, ["cluster DNS: not available: the coredns Deployment does not exist in kube-system"]);
-
-    let mut answers = answers();
-    answers.deployments.clear();
-    dns_pods(&mut answers.pods).for_each(|pod| pod.metadata.labels.clear());
-    let config = answers.kubeadm.as_mut().expect("it was recorded");
-    let text = "dns:\n  disabled: true\nkubernetesVersion: v1.37.2\n";
-    config.data.insert("ClusterConfiguration".into(), text.into());
-    let survey = evaluate(&answers);
-    assert!(survey.findings.is_empty() && survey.to_string().contains("cluster DNS: disabled"), "{survey}");
-}
-
-#[test]
-fn cluster_dns_on_one_machine_alone_is_noted_where_another_one_could_have_a_part_of_it() {
-    let mut answers = answers();
-    for pod in dns_pods(&mut answers.pods) {
-        pod.spec.node_name = Some("cp1".into());
-        pod.spec.affinity = of(json!({ "podAntiAffinity": {} }));
-    }
-    let survey = evaluate(&answers);
-    assert!(
-        survey.findings.is_empty()
-            && survey.notes.iter().any(|n| n.starts_with("all CoreDNS pods run on cp1")),
-        "{survey}"
-    );
-}
-
 #[test]
 fn nodes_of_one_image_version_have_one_root_and_versions_may_differ() {
     let say = |a: &mut Case, name: &str, version: &str, root: &str| {
@@ -543,70 +444,4 @@ fn the_document_shows_what_is_printed() {
     let page = std::fs::read_to_string(page).expect("the document");
     let text = evaluate(&answers).to_string();
     assert!(page.contains(&format!("```text\n{text}\n```")), "docs/nodes.md does not show\n{text}");
-}
-
-/// Returns a running pod of the DaemonSet `web` with this host port.
-fn pod_with_port(node: &str, port: Value) -> Pod {
-    let owner = json!({ "kind": "DaemonSet", "apiVersion": "apps/v1", "name": "web", "controller": true });
-    of(json!({
-        "metadata": { "namespace": "shop", "name": format!("web-{node}"), "uid": node, "ownerReferences": [owner] },
-        "spec": { "nodeName": node, "containers": [{ "ports": [port] }] },
-        "status": { "phase": "Running" },
-    }))
-}
-
-#[test]
-fn pod_that_takes_the_endpoint_down_is_the_only_finding() {
-    let mut case = answers();
-    case.pods.extend(["cp1", "w1"].map(|node| pod_with_port(node, json!({ "hostPort": 8443 }))));
-    let before = evaluate(&case).findings;
-    (case.server, case.endpoint_error) = ("10.0.0.11:6443".into(), Some("connection refused".into()));
-    let status = evaluate(&case);
-    assert_eq!(
-        found(&status),
-        [
-            "DaemonSet shop/web: claims port 8443/TCP as a hostPort, but that is the port of the API endpoint on cp1; the endpoint is not responding"
-        ]
-    );
-    assert!(
-        status.findings[0]
-            .remedy
-            .contains("`kubectl --server https://10.0.0.11:6443 -n shop delete daemonset web`")
-    );
-    assert_eq!(Vec::from_iter(before.iter().map(|it| it.key())), [status.findings[0].key()]);
-    assert_eq!(before[0].remedy, status.findings[0].remedy);
-}
-
-#[test]
-fn port_conflicts_are_found_on_workers_in_pods_and_in_templates() {
-    let reasons =
-        |case: &Case| Vec::from_iter(evaluate(case).findings.into_iter().map(|it| (it.reason, it.node)));
-    for (port, is_conflict) in [
-        (json!({ "hostPort": 10250 }), true),
-        (json!({ "hostPort": 8472, "protocol": "UDP" }), true),
-        (json!({ "hostPort": 8472, "protocol": "TCP" }), false),
-        (json!({ "hostPort": 2379 }), false),
-        (json!({ "containerPort": 10250 }), false),
-    ] {
-        let expected =
-            Vec::from_iter(is_conflict.then(|| (health::Reason::PortClaimed, Some("w1".to_owned()))));
-        let mut case = answers();
-        case.pods.push(pod_with_port("w1", port.clone()));
-        assert_eq!(reasons(&case), expected, "{port}");
-        case.pods.last_mut().unwrap().status.phase = host::api::objects::Phase::Succeeded;
-        assert_eq!(reasons(&case), [], "{port}");
-        let pod = json!({ "nodeSelector": { "kubernetes.io/hostname": "w1" }, "containers": [{ "ports": [port] }] });
-        case.daemon_sets.push(workload("shop", "web", json!({ "template": { "spec": pod } }), json!({})));
-        assert_eq!(reasons(&case), expected, "{port}");
-    }
-}
-
-#[test]
-fn pod_on_the_vxlan_port_explains_an_unreachable_pod_network() {
-    let mut case = answers();
-    case.reached[1].error = Some("no response within 5 s".into());
-    assert_eq!(evaluate(&case).findings[0].reason, health::Reason::PodNetworkUnreachable);
-    case.pods.push(pod_with_port("w1", json!({ "hostPort": 8472, "protocol": "UDP" })));
-    let reasons = Vec::from_iter(evaluate(&case).findings.iter().map(|it| it.reason));
-    assert_eq!(reasons, [health::Reason::PortClaimed]);
 }
