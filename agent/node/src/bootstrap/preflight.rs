@@ -183,7 +183,7 @@ fn version(kubernetes: &Kubernetes, may_bootstrap: bool, facts: &Facts, found: &
                 "the node image has kubeadm {kubeadm}, but the cluster file specifies Kubernetes {wanted}"
             ),
             format!(
-                "if you need Kubernetes {wanted}, bake a node image with that version. Otherwise, set `kubernetes = \"{kubeadm}\"` in cluster.toml, then render again with `kindling render`"
+                "boot a node image with Kubernetes {wanted}. If the cluster runs {kubeadm} or does not exist yet, instead set `kubernetes = \"{kubeadm}\"` in cluster.toml, then render again with `kindling render`"
             ),
         );
     } else if may_bootstrap && !facts.joined && kubeadm != wanted {
