@@ -193,7 +193,8 @@ def stay_half_upgraded(cluster):
 def add_worker_of_the_new_version(cluster, image):
     """`kindling up` has one image for all nodes: the new one while this disk is made. Later boots find it in a slot."""
     cluster.kindling.set({"kubernetes": image.kubernetes, "nodes.node2": NODE2})
-    cluster.kindling("render", "--node", "node2")
+    # With --node, the seed would get the version that the cluster still has.
+    cluster.kindling("render")
     worker, file = cluster.node("node2"), cluster.state / "state.json"
     original = file.read_text()
     state = json.loads(original)
@@ -214,7 +215,14 @@ def run_out_of_space_for_backups(cluster):
         assert_matches(first.run(*limited, "kindling", "snapshot", "now", exit=None).output, "MiB free but needs .* for a snapshot")
         assert snapshots_of(first, PREVIOUS)
         retry(lambda: cluster.kubectl("get", "--raw=/readyz"), 10)
-    cluster.kindling("rollout", "resume")
+
+
+@contextmanager
+def resumed(cluster, image):
+    """A node whose reboot task has failed downloads the image again, and the command serves it."""
+    with cluster.kindling.started("rollout", "resume", image.update):
+        eventually(lambda: upgrades.rollout(cluster)["state"] == "running", 180)
+        yield
 
 
 def signed(cluster, node, task):
@@ -229,8 +237,10 @@ def signed(cluster, node, task):
     return task | {"signature": {"certificates": [certificate], "value": base64.b64encode(bytes.fromhex(value)).decode()}}
 
 
-def lose_a_node_in_its_reboot(cluster):
-    ((name, task),) = eventually(lambda: [item for item in tasks(cluster).items() if item[1]["task"] == "boot"], 2400)
+def lose_a_node_in_its_reboot(cluster, image):
+    failed = tasks(cluster).items()
+    with resumed(cluster, image):
+        ((name, task),) = eventually(lambda: [it for it in tasks(cluster).items() if it[1]["task"] == "boot" and it not in failed], 2400)
     node = cluster.node(name)
     with powered_off(node):
         eventually(lambda: lease(cluster)[0] != name, 180)
@@ -239,7 +249,7 @@ def lose_a_node_in_its_reboot(cluster):
         backdated = json.dumps(signed(cluster, node, task | {"since": task["since"] - 7200}))
         retry(lambda: cluster.kubectl("annotate", "--overwrite", "node", name, f"kindling/turn={backdated}"), 10)
         watch(cluster, f"stopped: {name}: timed out after 120 minutes", exit=1)
-    cluster.kindling("rollout", "resume")
+    retry(lambda: node.kubectl("get", "--raw=/readyz"), 300)
 
 
 def cut_all_power_during_kubeadm(cluster):
@@ -274,15 +284,18 @@ def test_one_upgrade_meets_one_fault_after_another(cluster):
     cluster.node("node1").run("sh", "-ec", upgrades.failing_kubelet())
 
     with upgraded_to(cluster, image), sampled(lambda: breaks_a_rule(cluster), 3) as samples:
-        with cluster.kindling.started("rollout", "resume", image.update):
+        with cluster.kindling.started("rollout", "resume", image.update) as command:
+            # Until then, the Lease is that of the stopped attempt.
+            command.read_until("master1: downloading the image")
             lose_coordinators(cluster)
             stay_half_upgraded(cluster)
         add_worker_of_the_new_version(cluster, image)
         run_out_of_space_for_backups(cluster)
-        lose_a_node_in_its_reboot(cluster)
-        cut_all_power_during_kubeadm(cluster)
+        lose_a_node_in_its_reboot(cluster, image)
+        with resumed(cluster, image):
+            cut_all_power_during_kubeadm(cluster)
+            watch(cluster, "stopped: node1: this node did not become Ready in three boots", exit=1)
 
-        watch(cluster, "stopped: node1: this node did not become Ready in three boots", exit=1)
         retry(lambda: assert_nodes_ready(cluster))
         upgrade(cluster, "rollback", "--yes", prints="kindling restore", exit=78)
         assert "node1 must download the image" in cluster.kindling("rollout", "resume", exit=78).output
