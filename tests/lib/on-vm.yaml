@@ -1,4 +1,4 @@
-# A pod from which a test enters the namespaces of node1, to inject a fault or to observe.
+# A pod from which a test enters the namespaces of w1, to inject a fault or to observe.
 apiVersion: v1
 kind: Pod
 metadata: {name: on-vm, namespace: kube-system}

@@ -130,7 +130,7 @@ def boot_with_thin_disks(cluster):
         options += ["-device", f"{device},drive={name},serial={name}"]
     vm = Vm(cluster, options)
     vm.wait_until_healthy()
-    cluster.kubectl.apply((ROOT / "tests/lib/on-vm.yaml").read_text())
+    cluster.kubectl.in_namespace("kube-system").apply((ROOT / "tests/lib/on-vm.yaml").read_text())
     retry(lambda: on_vm(cluster, "true"), 600)
     return vm
 
