@@ -106,6 +106,7 @@ fn another_minor_version_is_a_warning_where_the_machine_has_joined_and_refused_w
                 )
             );
             assert!(!failure.retry && failure.remedy.contains("render again"), "{failure:?}");
+            assert!(failure.remedy.starts_with("boot a node image with Kubernetes v1.36.3"), "{failure:?}");
         }
 
         assert_eq!(run(&spec, &host).state, State::Done);
