@@ -230,8 +230,8 @@ class Cluster:
     def up(self, *arguments):
         self.kindling(*self.up_command, *arguments, timeout=BOOT_TIMEOUT_SECONDS)
 
-    def wait_until_healthy(self, seconds=HEALTH_TIMEOUT_SECONDS):
-        eventually(lambda: self.kindling("status"), seconds)
+    def wait_until_healthy(self, seconds=HEALTH_TIMEOUT_SECONDS, **options):
+        eventually(lambda: self.kindling("status"), seconds, **options)
 
     def save_logs(self, directory):
         """Copies what explains a failure: the nodes' consoles, journals and pod logs, and the cluster's pods and events."""

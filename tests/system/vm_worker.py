@@ -61,4 +61,4 @@ class Vm:
         for node in self.cluster.control_planes:
             eventually(lambda node=node: copy_root_hash(node), BOOT_SECONDS)
         # Each query takes CPU time from the emulated VM.
-        eventually(lambda: self.cluster.kindling("status"), BOOT_SECONDS, interval=10)
+        self.cluster.wait_until_healthy(BOOT_SECONDS, interval=10)
