@@ -45,7 +45,7 @@ def run_step(model, text, copies):
     stale = copies[int(value) - 1].copy(f"colleague-{model.step}") if kind == "stale" else None
     step = Step(model, argument, stale=stale, off=value if kind == "off" else None, race=kind == "race")
     if step.stale and int(value) <= model.rotated_at:
-        step.replace_previous_keys()
+        step.replace_previous_keys(int(value))
     if step.off:
         model.power("off", step.off)
     with nullcontext() if step.off or name in DISRUPTIVE | PARTLY_DISRUPTIVE else model.workloads_unharmed():

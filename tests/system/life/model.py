@@ -29,8 +29,10 @@ class Model:
     # The path of each operator's files, without the extension, by name.
     active: dict = field(default_factory=dict)
     revoked: dict = field(default_factory=dict)
-    # The step of the last `rotate-identity`, and the operators who were revoked before it and have no files with the new keys.
+    # The step of the last `rotate-identity`.
     rotated_at: int = 0
+    # The step of the last one that included the CA, and the operators who were revoked before it and have no files with the new keys.
+    ca_rotated_at: int = 0
     locked_out: set = field(default_factory=set)
 
     @property

@@ -120,10 +120,14 @@ class Step(Rotations):
             self.apply_in(self.main)
             require(self.main.keys()[0] == directory.keys()[0], "the remedy has not made the cluster's key the first one")
 
-    def replace_previous_keys(self):
+    def replace_previous_keys(self, copied_at):
         """The colleague's files predate a rotation of the identity. They change nothing, and the colleague gets the new keys."""
         before = self.model.generation()
-        self.stale.kindling(*APPLY).fails("rotat")
+        if copied_at <= self.model.ca_rotated_at:
+            self.stale.kindling(*APPLY).fails("rotat")
+        else:
+            # `apply` uses none of the other keys, so it still works.
+            self.stale.kindling("secrets", "fetch").fails("a key that the cluster has dropped", "get the current secrets file")
         require(self.model.generation() == before, "a refused apply has changed the generation")
         self.stale.take_keys_from(self.main)
 

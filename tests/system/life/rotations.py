@@ -17,7 +17,7 @@ class Rotations:
     def keys_are_dropped(self):
         self.model.rotated_at = self.model.step
         if self.argument in ("", "ca"):
-            self.model.locked_out = set(self.model.revoked)
+            self.model.ca_rotated_at, self.model.locked_out = self.model.step, set(self.model.revoked)
 
     def rotate_identity(self):
         if self.off in self.main.addresses("control-plane"):
