@@ -181,7 +181,8 @@ class Cluster:
 
     @property
     def endpoint(self):
-        return f"{self.vip}:{8443 if 'proxy' in self.file['endpoint'] else 6443}"
+        has_stacked_proxy = "proxy" in self.file["endpoint"] and not self.with_role("load-balancer")
+        return f"{self.vip}:{8443 if has_stacked_proxy else 6443}"
 
     def kubectl_at(self, server):
         """Connects from the gateway, since the workstation has no route to the nodes."""

@@ -29,8 +29,8 @@ def test_each_class_is_rolled_out_while_clients_write_and_only_the_last_reboots(
         assert boot_ids(cluster) == boots
 
         apply(cluster, {"network.mtu": 1400}, "master1, master2, master3.*: reboot$", r"network.mtu: \(not set\) -> 1400")
-    scenarios.check_bootstrap(cluster)
-    eventually(lambda: in_web_pod(worker, "cat /sys/class/net/eth0/mtu").strip() == "1350", 30)
+        scenarios.check_bootstrap(cluster)
+        eventually(lambda: in_web_pod(worker, "cat /sys/class/net/eth0/mtu").strip() == "1350", 30)
 
 
 def test_services_are_reconfigured_and_nginx_replaces_haproxy(cluster):
