@@ -123,6 +123,10 @@ impl Rules<'_> {
     }
 
     fn file_system(&mut self, FileSystem { mount, mounted, read_only, space }: &FileSystem) {
+        // Until the node has joined, the agent may be about to format the disk. It reports a missing disk itself.
+        if !mounted && !self.facts.joined {
+            return;
+        }
         let mut unavailable = |cause, remedy| self.fault(FaultKind::DiskUnavailable, mount, cause, remedy);
         let check_storage = "check the hypervisor's storage, and run `kindling reboot NODE --direct`, which repairs and mounts the file system";
         let space = match space {

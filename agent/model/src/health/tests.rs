@@ -83,6 +83,12 @@ fn disk_that_pods_cannot_write_to_is_unavailable() {
 }
 
 #[test]
+fn disk_that_the_first_boot_has_not_mounted_yet_is_no_fault() {
+    let file_systems = vec![FileSystem { mount: DATA.into(), ..FileSystem::default() }];
+    assert_eq!(kinds(&Facts { joined: false, file_systems, ..worker() }), []);
+}
+
+#[test]
 fn restart_loop_is_reported_in_every_sample_and_ends_soon_after_the_last_exit() {
     for period in [3, 7, 25, 60, 280] {
         let exits = Vec::from_iter((0..8).map(|count| count * period));
