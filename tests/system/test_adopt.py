@@ -11,6 +11,7 @@ import pytest
 import upgrades
 from changes import api_clients, assert_no_difference, kubelet_configuration
 from checks import assert_members, assert_nodes_ready, assert_working, has_vip
+from cluster import NETWORKS
 from commands import FAILURE, ROOT, assert_matches, eventually, retry, run, sampled
 from manual import blocks, run_commands
 from secret_checks import create_secret, read_secret
@@ -164,7 +165,7 @@ def return_old_node(node):
 
 def vip_owners(cluster):
     """The old load balancers may use any prefix length."""
-    return tuple(node.name for node in cluster.vip_candidates if node.is_on() and has_vip(node, ""))
+    return tuple(node.name for node in cluster.vip_candidates if (NETWORKS / node.network).exists() and has_vip(node, ""))
 
 
 def nodes_left(cluster):
