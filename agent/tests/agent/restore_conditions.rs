@@ -205,8 +205,11 @@ fn old_key_stays_installed_until_the_data_is_rewritten_even_after_a_power_cut() 
 fn node_reboots_once_if_a_restore_changed_its_pod_cidr() {
     let (host, spec) = (machine("w1"), spec("w1"));
     assert_eq!(run(&spec, &host).state, State::Done);
-    let destination = u32::from_ne_bytes([10, 244, 1, 0]);
-    host.put("/proc/net/route", &format!("Iface Destination\ncni0\t{destination:08X}\t00000000\n"));
+    // Only the bridge's address shows the old CIDR once flanneld has started with the new one.
+    host.real.set(Some(|_, command| {
+        let bridge = "2: cni0    inet 10.244.1.1/24 brd 10.244.1.255 scope global cni0";
+        (command.program == "ip").then(|| Ok(bridge.into()))
+    }));
     let reboots = |cidr: Option<&str>| {
         let node = json!({ "metadata": { "name": "w1", "uid": "1" }, "spec": { "podCIDR": cidr } });
         host.cluster.borrow_mut().answers.insert("/api/v1/nodes/w1".into(), node);
@@ -215,6 +218,7 @@ fn node_reboots_once_if_a_restore_changed_its_pod_cidr() {
     };
     schedule_check(&host).unwrap();
     assert!(!reboots(Some("10.244.1.0/24")));
+    host.put("/run/flannel/subnet.env", "FLANNEL_SUBNET=10.244.2.1/24\n");
     schedule_check(&host).unwrap();
     assert_eq!([None, Some("10.244.2.0/24"), Some("10.244.2.0/24")].map(reboots), [false, true, false]);
 }

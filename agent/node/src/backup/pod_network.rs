@@ -7,7 +7,6 @@
 //! flanneld publishes the node's VXLAN MAC address in the Node's annotations only when it starts. If the node has been
 //! replaced or has registered again since the snapshot, the restored address is wrong, and its pods are unreachable.
 
-use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use ipnet::Ipv4Net;
@@ -16,7 +15,7 @@ use crate::system::api::as_kubelet;
 use crate::system::{files, static_pods, systemd};
 use host::api::read::Reader;
 use host::error::StepError;
-use host::{Host, exists, read_text};
+use host::{Command, Host, exists, read_text};
 use model::file_spec::FileSpec;
 use model::paths::POD_CIDR_UNCHECKED;
 use model::role::NodeSpec;
@@ -53,15 +52,13 @@ pub fn adapt(host: &dyn Host, spec: &NodeSpec) -> Result<bool, StepError> {
     let Some(assigned) = node.and_then(|node| node.spec.pod_cidr?.parse::<Ipv4Net>().ok()) else {
         return Ok(false);
     };
-    let routes = read_text(host, "/proc/net/route")?.unwrap_or_default();
+    // The bridge's route proves nothing: flanneld replaces it if another Node now has that CIDR.
+    let bridge =
+        host.run(&Command::query("ip", ["-4", "-oneline", "address", "show", "label", BRIDGE]))?.stdout;
     let flannel = read_text(host, FLANNEL_SUBNET)?.unwrap_or_default();
-    let of_flannel =
-        flannel.lines().filter_map(|line| line.strip_prefix("FLANNEL_SUBNET=")?.parse::<Ipv4Net>().ok());
-    let stale = routes
-        .lines()
-        .filter_map(bridge_network)
-        .chain(of_flannel.map(|it| it.addr()))
-        .find(|it| !assigned.contains(it));
+    let of_flannel = flannel.lines().filter_map(|line| line.strip_prefix("FLANNEL_SUBNET="));
+    let used = bridge.split_whitespace().chain(of_flannel).filter_map(|it| it.parse::<Ipv4Net>().ok());
+    let stale = used.map(|it| it.addr()).find(|it| !assigned.contains(it));
     if stale.is_none() && !flannel.is_empty() {
         static_pods::stop_in_namespace(host, FLANNEL, FLANNEL, FLANNEL_GRACE_PERIOD)?;
     }
@@ -71,11 +68,4 @@ pub fn adapt(host: &dyn Host, spec: &NodeSpec) -> Result<bool, StepError> {
         "the restore changed this node's pod CIDR to {assigned}, but its pod network uses {stale}: rebooting"
     );
     Ok(true)
-}
-
-/// Parses a line of /proc/net/route. Returns the destination if the route leads to the pod bridge.
-fn bridge_network(line: &str) -> Option<Ipv4Addr> {
-    let mut fields = line.split_whitespace();
-    let destination = fields.next().filter(|name| *name == BRIDGE).and(fields.next())?;
-    Some(u32::from_str_radix(destination, 16).ok()?.to_ne_bytes().into())
 }
