@@ -45,7 +45,8 @@ def upgrade_with_power_cuts(cluster, image):
 def assert_has_restarted_after_the_restore(worker):
     restored = worker.cluster.kubectl.json("get", "configmap", "kindling-restored", "--namespace=kube-system")["data"]["etcdCluster"]
     assert worker.run("cat", "/var/lib/kindling/restore-seen").stdout.strip() == restored
-    assert "restored from a snapshot: restarting the kubelet" in upgrades.journal(worker)
+    # The unit is that of the command's operation, or of the upgrade agent if it was first.
+    worker.run("journalctl", "--grep", "restored from a snapshot: restarting the kubelet")
 
 
 @pytest.mark.topology("stacked", kubernetes=PREVIOUS, settings=KEEP_TOKENS)
