@@ -60,7 +60,7 @@ def test_only_node_rolls_back_automatically_and_is_upgraded_after_a_resume(clust
     image, (node,) = cluster.image.successor(), cluster.nodes
     node.run("sh", "-ec", upgrades.failing_kubelet())
     output = upgrade(cluster, image.update, "--yes", prints="stopped: cp1: this node did not become Ready in three boots", exit=1)
-    assert "waiting up to 15 minutes for the Kubernetes API" in output and cordoned(cluster) == set()
+    assert "waiting up to 120 minutes for the Kubernetes API" in output and cordoned(cluster) == set()
     assert_pod_network(cluster)
     assert "cp1: draining" in upgrades.resume(cluster, image)
     upgrades.assert_all_run(cluster, image)

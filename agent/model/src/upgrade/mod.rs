@@ -22,7 +22,7 @@ mod work;
 use serde::{Deserialize, Serialize};
 
 pub use assignment::{Assignment, Baseline, Task};
-pub use next::{Action, MAX_PARALLEL_DOWNLOADS, Next, before_stop, left_behind, next};
+pub use next::{Action, MAX_PARALLEL_DOWNLOADS, MAX_TASK_SECS, Next, before_stop, left_behind, next};
 pub use node_state::NodeState;
 pub use node_status::NodeStatus;
 pub use plan::{ALL_NODES, Machine, Plan, Ramp};

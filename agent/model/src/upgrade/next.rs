@@ -7,7 +7,7 @@ use crate::role::types::RoleName;
 ///
 /// A node tries to boot a new image up to three times, and each attempt can take 30 minutes. The timeout covers all
 /// three attempts, plus a margin.
-const MAX_TASK_SECS: u64 = 2 * 3600;
+pub const MAX_TASK_SECS: u64 = 2 * 3600;
 /// How long a rollback waits for the first report of a node that is not ready. A working agent finds a new plan within
 /// 80 seconds.
 const ROLLBACK_REPORT_SECS: u64 = 180;

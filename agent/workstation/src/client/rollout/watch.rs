@@ -12,16 +12,16 @@ use host::api::upgrade::{UpgradeState, list_interval, node_status, read};
 use host::error::StepError;
 use host::kube::{Kube, KubeError};
 use model::error::Exit;
-use model::upgrade::{NodeStatus, State};
+use model::upgrade::{MAX_TASK_SECS, NodeStatus, State};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often the watch checks whether an unchanged status is outdated.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// How long API requests may keep failing before the watch exits with an error.
 ///
-/// The limit is long because an upgrade restarts every API server. A cluster with a single API server is unreachable
-/// during that restart.
-const MAX_API_OUTAGE: Duration = Duration::from_secs(900);
+/// A cluster with a single API server can be unreachable for that node's whole task, including the failing boots
+/// before an automatic rollback.
+const MAX_API_OUTAGE: Duration = Duration::from_secs(MAX_TASK_SECS);
 
 /// Returns the upgrade status of every Kubernetes Node. The result also includes the load balancers and external etcd
 /// nodes that are part of the upgrade.
