@@ -13,6 +13,7 @@ import math
 import os
 import pathlib
 import re
+import shutil
 import subprocess
 import sys
 import threading
@@ -32,24 +33,10 @@ MOST = 1.25
 # The most that Kindling may take, as a multiple of the time of a kubeadm script.
 MAX_SCRIPT_RATIO = 0.40
 SUMS = {"cluster_ready": "all Ready", "all_done": "and every agent or script done", "cpu_seconds": "CPU time until then"}
-FILE = """version = 1
-name = "formation"
-kubernetes = "{version}"
-addons = ["flannel"]
-[endpoint]
-host = "kubeapi.kindling.test"
-vip = "10.0.0.10"
-by = "stacked"
-[network]
-gateway = "10.0.0.2"
-# Somebody to be asked: without that a plain kubeadm's CoreDNS ends, and its cluster never has names.
-dns = ["10.0.0.2"]
-[nodes]
-cp1 = { role = "control-plane", address = "10.0.0.11/24" }
-cp2 = { role = "control-plane", address = "10.0.0.12/24" }
-cp3 = { role = "control-plane", address = "10.0.0.13/24" }
-w1 = { role = "worker", address = "10.0.0.21/24" }
-"""
+# Patterns of what a way omits from the cluster file of `kindling new`.
+MORE_CONTROL_PLANES = r"cp[23] = .*\n"
+HARDENING = r'\[security]\nprofile = "hardened"\n'
+NOT_IN_THE_SCRIPTS = [HARDENING, r"proxy = .*\n", r', "network-policies"']
 
 
 def measure(count):
@@ -70,25 +57,28 @@ def measure(count):
 
 
 def clusters():
-    """All ways, of one rendering: the same names, addresses and CAs."""
-    kubernetes = subprocess.run(["tests/kubernetes/build"], check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
-    version = pathlib.Path(kubernetes, "VERSION").read_text().strip()
-    text = FILE.replace("{version}", version)
-    file, seeds = render("build/bench-formation", text)
-    alone = render("build/bench-formation-alone", re.sub("cp[23] = .*\n", "", text))
+    """All ways, with the same names and addresses."""
+    file, seeds = render("build/bench-formation")
+    alone = render("build/bench-formation-alone", MORE_CONTROL_PLANES)
+    plain_file, plain_seeds = render("build/bench-formation-plain", *NOT_IN_THE_SCRIPTS)
     ways = [Formation("kindling", file, seeds), Formation("single", *alone),
             WithShares("shares", file, seeds), WithShares("single-shares", *alone)]
     for name in ("in-turn", "at-once"):
-        way = Formation(name, file, pathlib.Path(f"build/bench-formation-{name}/seeds"))
-        lecture.make(seeds, way.seeds, sandbox(), in_turn=name == "in-turn")
+        way = Formation(name, plain_file, pathlib.Path(f"build/bench-formation-{name}/seeds"))
+        lecture.make(plain_seeds, way.seeds, sandbox(), in_turn=name == "in-turn")
         ways.append(way)
     return ways
 
 
-def render(folder, text):
+def render(folder, *omitted):
     inputs = pathlib.Path(folder)
-    if not (inputs / "secrets.toml").exists():
-        subprocess.run([KINDLING, "new", inputs], check=True, stdout=subprocess.DEVNULL)
+    shutil.rmtree(inputs, ignore_errors=True)
+    subprocess.run([KINDLING, "new", inputs], check=True, stdout=subprocess.DEVNULL)
+    text = (inputs / "cluster.toml").read_text()
+    for pattern in omitted:
+        text, found = re.subn(pattern, "", text)
+        if not found:
+            raise SystemExit(f"bench: {inputs}/cluster.toml does not match {pattern}; update the pattern in formation.py")
     (inputs / "cluster.toml").write_text(text)
     return rendered(inputs)
 

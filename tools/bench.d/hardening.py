@@ -1,9 +1,6 @@
 """The bootstrap time of three control plane nodes and a worker, with and without the hardened profile, in alternating runs."""
 
 import os
-import pathlib
-import re
-import subprocess
 import sys
 from typing import Any
 
@@ -15,14 +12,9 @@ import run
 # mypy: allow-untyped-calls
 
 MAX_RATIO = 1.10
-PROFILES = {"stock": "", "hardened": '[security]\nprofile = "hardened"\n'}
+# What each profile omits from the default cluster file.
+PROFILES = {"stock": [formation.HARDENING], "hardened": []}
 FIGURES = {"cluster_ready": "all Nodes Ready", "all_done": "all agents finished"}
-
-
-def cluster_file(planes: int) -> str:
-    built = subprocess.run(["tests/kubernetes/build"], check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
-    content = formation.FILE.replace("{version}", pathlib.Path(built, "VERSION").read_text().strip())
-    return re.sub("cp[23] = .*\n", "", content) if planes == 1 else content
 
 
 def measure(count: int) -> dict[str, Any]:
@@ -30,10 +22,10 @@ def measure(count: int) -> dict[str, Any]:
     if planes not in ("1", "3"):
         raise SystemExit(f"bench: PLANES={planes} is not supported; use 1 or 3")
     run.need_tools("machines")
-    content = cluster_file(int(planes))
+    nodes = [formation.MORE_CONTROL_PLANES] if planes == "1" else []
     clusters = [
-        formation.Formation(name, *formation.render(f"build/bench-hardening-{name}", content + profile))
-        for name, profile in PROFILES.items()
+        formation.Formation(name, *formation.render(f"build/bench-hardening-{name}", *nodes, *omitted))
+        for name, omitted in PROFILES.items()
     ]
     runs = []
     for number in range(1, count + 1):
