@@ -106,6 +106,7 @@ impl<'a> RolloutEnding<'a> {
         }
         let (console, expectation) =
             (self.session.console, status.left_out.iter().fold(expectation, |it, name| it.excusing(name)));
+        self.ending.note_api_access();
         let verdict = self.ending.wait(&expectation, self.timeout, |text: &str| console.print(text));
         print_verdict(console, &verdict);
         let mut event = json!(status);

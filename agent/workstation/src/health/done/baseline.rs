@@ -20,6 +20,8 @@ pub struct Baseline {
     failing: BTreeSet<(Option<String>, String)>,
     pub down: BTreeSet<String>,
     pub has_api: bool,
+    /// Whether the API has responded to this command at any time, also after the operation.
+    pub has_reached_api: bool,
     /// Whether the API served, but could not read or write etcd.
     is_api_impaired: bool,
     /// The nodes that sent a report.
@@ -56,6 +58,7 @@ impl Baseline {
         self.findings = sample.findings.iter().map(Finding::key).collect();
         self.down.extend(sample.down.iter().cloned());
         self.has_api = observation.api().is_some();
+        self.has_reached_api |= self.has_api;
         self.is_api_impaired = has(Reason::ApiNotReady) || has(Reason::WritesFailing);
         self.reported = observation.responses().map(|(name, _)| name.to_owned()).collect();
         self.failed_agents = failed_agents.map(|(name, _)| name.to_owned()).collect();

@@ -87,13 +87,13 @@ impl Judge<'_> {
         course::of(finding, &self.now.observation)
     }
 
-    /// Whether the API fails although the control plane nodes find their API servers ready. The cause is then the
-    /// workstation's route or kubeconfig.
+    /// Whether the API has never responded, although the control plane nodes find their API servers ready. The cause is then
+    /// the workstation's route or kubeconfig.
     fn lacks_access(&self, finding: &Finding) -> bool {
         let planes = self.now.cluster.iter().flat_map(|it| it.with_role(RoleName::ControlPlane));
         let mut reports = planes.filter_map(|it| self.now.observation.report(it.name.as_str())).peekable();
         finding.reason == Reason::ApiUnavailable
-            && !self.before.has_api
+            && !self.before.has_reached_api
             && reports.peek().is_some()
             && reports.all(|it| it.agent == Some(State::Done) && it.faults.is_empty())
     }

@@ -104,6 +104,11 @@ impl<'a> Ending<'a> {
         Ending { source: Box::new(source), before: self.before }
     }
 
+    /// Records that the operation itself has used the API. A later failure is then an outage, which is waited for.
+    pub fn note_api_access(&mut self) {
+        self.before.has_reached_api = true;
+    }
+
     /// Calls `progress` whenever the first thing that the operation waits for changes.
     pub fn wait(
         &mut self,
@@ -137,7 +142,7 @@ impl<'a> Ending<'a> {
 
     /// `workers` limits the workers that are queried.
     fn run(
-        &self,
+        &mut self,
         expectation: &Expectation,
         timeout: Duration,
         workers: Option<BTreeSet<String>>,
@@ -155,6 +160,7 @@ impl<'a> Ending<'a> {
             };
             let sample = Sample::new(cluster, source.observe(&is_selected));
             let now = source.now();
+            self.before.has_reached_api |= sample.observation.api().is_some();
             sightings.add(&sample.observation, &sample.runs, start, now);
             let mut verdict = decide::verdict(&self.before, &sample, expectation, &sightings);
             sightings.interrupt(&verdict.faulty_nodes());

@@ -182,6 +182,25 @@ fn finding_that_cannot_clear_fails_long_before_the_timeout() {
 }
 
 #[test]
+fn slow_api_is_waited_for_unless_it_has_never_responded() {
+    let is_done = |first_timeout: Range<f64>, has_used_api: bool| {
+        let mut world = World::new(1, "", Access::Full);
+        restart(&mut world, "w1", unit::KUBELET, CHANGE);
+        let mut simulation = Simulation::new(world, Random(1), CHANGE - 10.0);
+        simulation.api_timeouts = vec![first_timeout, CHANGE + 3.0..CHANGE + 60.0];
+        let mut ending = Ending::begin(&simulation);
+        simulation.time.set(CHANGE);
+        if has_used_api {
+            ending.note_api_access();
+        }
+        ending.wait(&Expectation::rollout(["w1"]), TIMEOUT, |_| {}).is_done()
+    };
+    assert!(is_done(0.0..CHANGE, false), "the API has responded during the wait");
+    assert!(is_done(0.0..CHANGE + 3.0, true), "the operation has used the API");
+    assert!(!is_done(0.0..CHANGE + 3.0, false), "the API has never responded");
+}
+
+#[test]
 fn restore_is_not_failed_by_a_worker_whose_kubelet_was_broken() {
     let mut world = World::new(2, "", Access::Full);
     world.process_mut("w2", unit::KUBELET).stop(CHANGE - 10.0, 1);

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use serde::de::DeserializeOwned;
@@ -29,6 +30,8 @@ pub struct Simulation {
     pub time: Cell<f64>,
     /// The number of requests to the node API.
     pub requests: Cell<usize>,
+    /// When the API does not respond to the workstation, although no node reports a fault.
+    pub api_timeouts: Vec<Range<f64>>,
     random: RefCell<Random>,
     origin: Instant,
     /// Parsing takes most of the time, so each state of a pod is parsed once.
@@ -54,7 +57,8 @@ fn namespace(process: &str) -> &'static str {
 impl Simulation {
     pub fn new(world: World, random: Random, time: f64) -> Self {
         let (time, random) = (time.into(), random.into());
-        Self { world, time, requests: 0.into(), random, origin: Instant::now(), pods: RefCell::default() }
+        let (api_timeouts, pods) = (Vec::new(), RefCell::default());
+        Self { world, time, requests: 0.into(), api_timeouts, random, origin: Instant::now(), pods }
     }
 
     pub fn observation(&self, time: f64, is_selected: &dyn Fn(&cluster_file::Node) -> bool) -> Observation {
@@ -62,7 +66,8 @@ impl Simulation {
         let fails = || time < world.unreliable_until && self.random.borrow_mut().chance(0.1);
         if world.access != Access::WithoutKubeconfig {
             let failure = ApiFailure { cause: "connection refused".into(), ..ApiFailure::default() };
-            observation.api = Some((world.has_api(time) && !fails()).then(|| self.api(time)).ok_or(failure));
+            let responds = world.has_api(time) && !self.api_timeouts.iter().any(|it| it.contains(&time));
+            observation.api = Some((responds && !fails()).then(|| self.api(time)).ok_or(failure));
         }
         let nodes = world.cluster.nodes.iter().zip(&world.machines);
         for (node, machine) in
