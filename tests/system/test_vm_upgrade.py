@@ -20,9 +20,12 @@ def assert_runs_from_slot(cluster, image):
 
 def assert_works(cluster, image):
     retry(lambda: assert_runs_from_slot(cluster, image), 600)
+    # An emulated node starts its pods up to ten minutes after its API server, and each query delays them.
+    dns = ["pods", "--namespace=kube-system", "--selector=k8s-app=kube-dns"]
+    eventually(lambda: {is_ready(pod) for pod in cluster.kubectl.items(*dns)} == {True}, 1200, interval=10)
     assert cordoned(cluster) == set()
     cluster.kubectl("get", "configmap", "written-before")
-    assert_pod_network(cluster)
+    retry(lambda: assert_pod_network(cluster), 600)
     retry(lambda: assert_streams(cluster.nodes[0]), 150)
 
 
