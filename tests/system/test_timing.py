@@ -30,8 +30,6 @@ COMMANDS = """version, kubeconfig, node status, node logs --unit kubelet, node d
     support, render --node node1, apply --dry-run, node restart kubelet node1, node renew-certs master1, reboot node1 --yes,
     rollout status, rollout history, secrets rotate-identity --yes"""
 SERVICE_PORT = 30080
-# A plain kubeadm script has no hardened profile either.
-like_the_script = pytest.mark.topology("lecture-two-workers", kubernetes=PREVIOUS, settings={"security": None})
 
 
 @pytest.fixture
@@ -117,7 +115,7 @@ def fsyncs(cluster):
     return counts
 
 
-@like_the_script
+@pytest.mark.topology("lecture-two-workers", kubernetes=PREVIOUS)
 def test_upgrade_by_kindling(cluster, result):
     image = cluster.image.successor()
     with upgraded_to(cluster, image, **start_service(cluster)) as figures:
@@ -156,7 +154,8 @@ def upgrade_with_kubeadm(node, version, is_first):
     retry(lambda: kubectl("uncordon", node.name))
 
 
-@like_the_script
+# A plain kubeadm script has no hardened profile.
+@pytest.mark.topology("lecture-two-workers", kubernetes=PREVIOUS, settings={"security": None})
 def test_upgrade_by_kubeadm(cluster, result):
     """The baseline: https://kubernetes.io/docs/tasks/administer-cluster/kubeadm/kubeadm-upgrade/"""
     image, nodes = cluster.image.successor(), cluster.control_planes + cluster.workers
