@@ -19,7 +19,7 @@ write_files:
     cluster = "mycluster"
     name = "w1"
     role = "worker"
-    kubernetes = "v1.37.3"
+    kubernetes = "v1.37.4"
     runtime = "containerd"
     pods = "10.244.0.0/16"
     services = "10.96.0.0/12"

@@ -40,7 +40,7 @@ jobs:
         with:
           name: package
           path: build/package
-      - run: sudo make release-build KUBERNETES_VERSION=1.37.3
+      - run: sudo make release-build KUBERNETES_VERSION=1.37.4
       - uses: actions/upload-artifact@v4
         with:
           name: release

@@ -35,7 +35,7 @@ jobs:
           # The image's version comes from commit times.
           fetch-depth: 0
           persist-credentials: false
-      - run: sudo make image KUBERNETES_VERSION=1.37.3
+      - run: sudo make image KUBERNETES_VERSION=1.37.4
 
   boot-release:
     name: make release-boot

@@ -10,7 +10,7 @@ from commands import ROOT, run
 KINDLING = Path(os.environ.get("KINDLING", ROOT / "target/debug/kindling")).resolve()
 HEADER = """version = 1
 name = "{name}"
-kubernetes = "v1.37.3"
+kubernetes = "v1.37.4"
 endpoint = {{ vip = "10.0.0.10", by = "stacked" }}
 network = {{ gateway = "10.0.0.1", dns = ["10.0.0.1"] }}
 """

@@ -7,7 +7,7 @@ conda_pins=$here/conda/kubernetes-$version
 # These two come from the default Kubernetes version, which a test host has already compiled. The images get the tags that
 # kubeadm requests. etcd is always the exact version, because upgrades and restores depend on it.
 conda_coredns=coredns-v1.14.6
-conda_pause_source=v1.37.3
+conda_pause_source=v1.37.4
 
 source_key() {
 	local module

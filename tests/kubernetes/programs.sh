@@ -12,7 +12,7 @@
 command -v go >/dev/null || [ ! -x /usr/local/go/bin/go ] || export PATH=$PATH:/usr/local/go/bin
 
 # Those that are the same for every Kubernetes.
-shared_programs=(cri-tools-v1.37.0 flannel-v0.28.10 flannel-cni-v0.9.1 kube-log-runner-v0.37.3 network-policies-v1.1.1)
+shared_programs=(cri-tools-v1.37.0 flannel-v0.28.10 flannel-cni-v0.9.1 kube-log-runner-v0.37.4 network-policies-v1.1.1)
 [ -z "${CRIO-}" ] || shared_programs+=("crio-$CRIO")
 
 # The user's own settings say where modules come from; everything that could change the bytes is fixed here.

@@ -71,7 +71,7 @@ def assert_works_with_new_pods(cluster):
     assert_secret_is_intact(cluster)
 
 
-@pytest.mark.topology("every-role", kubernetes="v1.37.3", bake=bake_release)
+@pytest.mark.topology("every-role", kubernetes="v1.37.4", bake=bake_release)
 def test_image_update_and_rollback_keep_what_the_release_has_applied(unstarted):
     cluster, previous, image = unstarted, unstarted.image, unstarted.image.successor(unstarted.image.kubernetes)
     released = boot_release(cluster)

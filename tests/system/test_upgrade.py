@@ -86,7 +86,7 @@ def minor_upgrade(name, old, new):
     [
         minor_upgrade("etcd-3.6", "v1.33.4", "v1.34.3"),
         minor_upgrade("default", PREVIOUS, None),
-        minor_upgrade("newest", "v1.37.3", "v1.38.0"),
+        minor_upgrade("newest", "v1.37.4", "v1.38.0"),
     ],
 )
 @pytest.mark.consumes_cluster

@@ -31,7 +31,7 @@ def write_cluster(directory: pathlib.Path, workers: int) -> None:
     (directory / "cluster.toml").write_text(f"""\
 version = 1
 name = "timed"
-kubernetes = "v1.37.3"
+kubernetes = "v1.37.4"
 pods = "10.128.0.0/9"
 
 [endpoint]

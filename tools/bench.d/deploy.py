@@ -23,7 +23,7 @@ TIMEOUT_SECONDS = 1800
 DEPLOY = ["deploy", "--yes", "--no-wait"]
 CLUSTER_FILE = """version = 1
 name = "bench"
-kubernetes = "v1.37.3"
+kubernetes = "v1.37.4"
 endpoint = {{ vip = "10.0.0.10", by = "stacked" }}
 network = {{ gateway = "10.0.0.1", dns = ["10.0.0.1"] }}
 vsphere = {{ datastore = "LocalDS_0", network = "VM Network", resource_pool = "/DC0/host/DC0_C0/Resources", folder = "/DC0/vm" }}

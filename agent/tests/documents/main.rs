@@ -47,7 +47,7 @@ const UNCHECKED: [(&str, &str, &str); 8] = [
     ("docs/terraform.md", "module \"cluster\" {", "an excerpt of examples/terraform/vsphere"),
     (
         "docs/upgrades.md",
-        "upgrade to image 1.37.3-261130.0601-5fc368e",
+        "upgrade to image 1.37.4-261130.0601-5fc368e",
         "needs a cluster; follows upgrade/describe.rs",
     ),
     ("docs/nodes.md", "Kubernetes v1.37.2 at 10.0.0.10:6443", "tests/files/cluster_status.rs compares it"),
@@ -301,7 +301,7 @@ fn every_command_is_shown_in_a_document() {
 const AROUND: &str = r#"
 version = 1
 name = "c"
-kubernetes = "v1.37.3"
+kubernetes = "v1.37.4"
 endpoint = { by = "external", host = "api.example.org", vip = "10.0.0.10" }
 network = { gateway = "10.0.0.2" }
 nodes.cp1 = { role = "control-plane", address = "10.0.0.11/24" }

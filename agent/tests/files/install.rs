@@ -43,7 +43,7 @@ fn embedded_sources_bake_the_same_version_as_the_checkout() {
             .env("OUT", "unrelated"),
     );
     let result: Value = serde_json::from_str(&text).unwrap();
-    let options = [("KUBERNETES_VERSION", "1.37.3"), ("AGENT", "/bin/true"), ("PACKAGES", "jq tmux")];
+    let options = [("KUBERNETES_VERSION", "1.37.4"), ("AGENT", "/bin/true"), ("PACKAGES", "jq tmux")];
     let mut bake = Command::new(root().join("image/bake"));
     // Only the script reads its options from the environment, and the release check may have set `CRI_DOCKERD`.
     bake.env_clear().envs(std::env::vars_os().filter(|(name, _)| name == "PATH" || name == "HOME"));

@@ -202,7 +202,7 @@ fn flags_that_stop_a_component_of_this_version() {
     let told = report("flags", Some(&text), 0o600);
     for part in [
         "error: control_plane.api_server_args.feature-gates: feature gate SidecarContainers was removed in v1.37",
-        "error: control_plane.etcd_args.experimental-initial-corrupt-check: etcd 3.7 (deployed by kubeadm v1.37.3)",
+        "error: control_plane.etcd_args.experimental-initial-corrupt-check: etcd 3.7 (deployed by kubeadm v1.37.4)",
         "remedy: write feature-gates = \"InitialCorruptCheck=true\" instead",
     ] {
         assert!(told.contains(part), "{part} is not in:\n{told}");

@@ -54,7 +54,7 @@ enum Command {
     /// Mount the inactive slot read-only with dm-verity, and print the mount point
     Mount,
     /// Run a program from the inactive slot, without rebooting into that slot
-    #[command(after_help = "Example:\n  kindling-slot run kubeadm upgrade apply v1.37.3")]
+    #[command(after_help = "Example:\n  kindling-slot run kubeadm upgrade apply v1.37.4")]
     Run {
         /// The name of a program in the inactive slot's /usr/bin, followed by the program's arguments
         // The program and its arguments share one list, so that clap interprets nothing after the program's name,

@@ -51,7 +51,7 @@ pub enum Command {
     Doctor(Box<doctor::Options>),
     /// Bake the node image
     #[command(
-        after_help = "Examples:\n  kindling image build\n  kindling image build --kubernetes-version 1.37.3 --ova --update"
+        after_help = "Examples:\n  kindling image build\n  kindling image build --kubernetes-version 1.37.4 --ova --update"
     )]
     Image {
         #[command(subcommand)]

@@ -1,4 +1,4 @@
-// Written by pin: pin etcd v3.6.17 v1.37.3
+// Written by pin: pin etcd v3.6.17 v1.37.4
 module kindling.invalid/tests/etcd
 
 go 1.26.0
@@ -78,10 +78,10 @@ require (
 	go.uber.org/multierr v1.11.0 // indirect
 	go.uber.org/zap v1.27.1 // indirect
 	go.yaml.in/yaml/v2 v2.4.4 // indirect
-	golang.org/x/crypto v0.54.0 // indirect
-	golang.org/x/net v0.57.0 // indirect
-	golang.org/x/sys v0.47.0 // indirect
-	golang.org/x/text v0.40.0 // indirect
+	golang.org/x/crypto v0.58.0 // indirect
+	golang.org/x/net v0.62.0 // indirect
+	golang.org/x/sys v0.49.0 // indirect
+	golang.org/x/text v0.43.0 // indirect
 	golang.org/x/time v0.15.0 // indirect
 	google.golang.org/genproto/googleapis/api v0.0.0-20260526163538-3dc84a4a5aaa // indirect
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20260526163538-3dc84a4a5aaa // indirect
@@ -107,23 +107,6 @@ exclude go.opentelemetry.io/otel/sdk v1.45.0
 exclude go.opentelemetry.io/otel/trace v1.45.0
 
 exclude go.opentelemetry.io/proto/otlp v1.11.0
-
-exclude (
-	golang.org/x/crypto v0.55.0
-	golang.org/x/crypto v0.58.0
-)
-
-exclude (
-	golang.org/x/net v0.58.0
-	golang.org/x/net v0.62.0
-)
-
-exclude golang.org/x/sys v0.49.0
-
-exclude (
-	golang.org/x/text v0.41.0
-	golang.org/x/text v0.43.0
-)
 
 exclude google.golang.org/genproto/googleapis/api v0.0.0-20260803160001-6ac0973c030d
 

@@ -1,7 +1,7 @@
-// Written by pin: pin etcd v3.7.0 v1.37.3
+// Written by pin: pin etcd v3.7.0 v1.37.4
 module kindling.invalid/tests/etcd
 
-go 1.26
+go 1.26.0
 
 tool (
 	go.etcd.io/etcd/etcdctl/v3
@@ -14,6 +14,8 @@ require go.etcd.io/etcd/server/v3 v3.7.0 // indirect
 require go.etcd.io/etcd/etcdctl/v3 v3.7.0 // indirect
 
 require go.etcd.io/etcd/etcdutl/v3 v3.7.0 // indirect
+
+require github.com/klauspost/compress v1.21.0 // indirect
 
 require (
 	github.com/VividCortex/ewma v1.2.0 // indirect
@@ -76,10 +78,10 @@ require (
 	go.uber.org/multierr v1.11.0 // indirect
 	go.uber.org/zap v1.27.1 // indirect
 	go.yaml.in/yaml/v2 v2.4.4 // indirect
-	golang.org/x/crypto v0.54.0 // indirect
-	golang.org/x/net v0.57.0 // indirect
-	golang.org/x/sys v0.47.0 // indirect
-	golang.org/x/text v0.40.0 // indirect
+	golang.org/x/crypto v0.58.0 // indirect
+	golang.org/x/net v0.62.0 // indirect
+	golang.org/x/sys v0.49.0 // indirect
+	golang.org/x/text v0.43.0 // indirect
 	golang.org/x/time v0.15.0 // indirect
 	google.golang.org/genproto/googleapis/api v0.0.0-20260526163538-3dc84a4a5aaa // indirect
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20260526163538-3dc84a4a5aaa // indirect

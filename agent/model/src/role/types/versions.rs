@@ -13,7 +13,7 @@ pub const NEWEST_MINOR: u32 = 38;
 /// which exec and attach fail with every cri-dockerd up to 0.4.4 (Mirantis/cri-dockerd#569).
 pub const NEWEST_MINOR_WITH_DOCKER: u32 = 37;
 
-/// A version of Kubernetes, `v1.37.3`; the `v` may be left out when it is read.
+/// A version of Kubernetes, `v1.37.4`; the `v` may be left out when it is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KubernetesVersion {
     pub major: u32,
@@ -24,7 +24,7 @@ pub struct KubernetesVersion {
 impl FromStr for KubernetesVersion {
     type Err = InvalidValue;
     fn from_str(text: &str) -> Result<Self, InvalidValue> {
-        let bad = || InvalidValue::new(format!("`{text}` is not a Kubernetes version, such as v1.37.3"));
+        let bad = || InvalidValue::new(format!("`{text}` is not a Kubernetes version, such as v1.37.4"));
         let mut parts = text.strip_prefix('v').unwrap_or(text).splitn(3, '.');
         let mut next = || parts.next().and_then(|p| p.parse().ok()).ok_or_else(bad);
         let version = Self { major: next()?, minor: next()?, patch: next()? };
@@ -38,7 +38,7 @@ impl FromStr for KubernetesVersion {
 }
 
 impl KubernetesVersion {
-    /// Reads the version that a program prints. `v1.37.0-rc.1` and `v1.37.3+vendor` count as the release in their
+    /// Reads the version that a program prints. `v1.37.0-rc.1` and `v1.37.4+vendor` count as the release in their
     /// name.
     pub fn of_program(output: &str) -> Option<Self> {
         output.trim().split(['-', '+']).next()?.parse().ok()

@@ -46,7 +46,7 @@ pub struct Draft {
     /// The Kubernetes version baked into the image: v1.32 to v1.38. The agent rejects an image whose kubeadm has a
     /// different minor version. A different patch version causes a warning, because a new cluster would have to pull
     /// the container images of that version.
-    #[schemars(required, example = &"v1.37.3", extend(
+    #[schemars(required, example = &"v1.37.4", extend(
         "x-source" = "https://kubernetes.io/releases/version-skew-policy/"
     ))]
     pub kubernetes: Option<KubernetesVersion>,
@@ -140,7 +140,7 @@ impl Draft {
         let name: Option<ClusterName> =
             root.required("name", "specify a cluster name; it is used in file names and VM names");
         let kubernetes: Option<KubernetesVersion> = root
-            .required("kubernetes", "specify the Kubernetes version baked into the image, such as v1.37.3");
+            .required("kubernetes", "specify the Kubernetes version baked into the image, such as v1.37.4");
         let runtime = root.optional("runtime", "specify \"containerd\", \"docker\" or \"crio\"");
         let images = Images::read(root);
         let mut draft = Self {
