@@ -34,7 +34,7 @@ impl Evaluator<'_> {
                 "the kubeconfig's user lacks this permission: `kindling operator list` shows its state, and `kindling operator add NAME --role viewer --cluster-role view` grants what this command needs"
             }
             _ if self.observed.responses().next().is_some() => {
-                "the Kubernetes API is unavailable: fix the faults that the nodes report"
+                "the Kubernetes API is unavailable: fix the faults that the nodes report. If there are none, check the kubeconfig's server, and this workstation's route to it"
             }
             _ => "check the node consoles: neither the endpoint nor any control plane node responds to this workstation",
         });
