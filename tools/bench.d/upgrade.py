@@ -20,8 +20,8 @@ def fsync_limit(counts, share):
 
 
 def measure(count):
-    return {"runs": [system.measure("test_upgrade_by_kindling") for _ in range(count)],
-            "plain": [system.measure("test_upgrade_by_kubeadm") for _ in range(count)]}
+    pairs = [(system.measure("test_upgrade_by_kindling"), system.measure("test_upgrade_by_kubeadm")) for _ in range(count)]
+    return {"runs": [ours for ours, _ in pairs], "plain": [theirs for _, theirs in pairs]}
 
 
 def text(result):
