@@ -1,7 +1,7 @@
 """The VIP's figures: how long nobody answers and how many requests fail, beside the lecture's keepalived and haproxy
 and kubeadm's documented ones (tools/bench.d/vip/), in namespaces and in the same run.
 
-    TRIALS=20    how often each fault happens to each of them; some two minutes a trial
+    TRIALS=20    how often each fault happens to each of them; 150 s a trial
 
 A client opens a TLS connection through the VIP every 20 ms and gives each a second.
 """

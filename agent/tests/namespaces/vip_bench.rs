@@ -92,8 +92,8 @@ fn settled(world: &World) -> (&'static str, &'static str) {
         if !calm {
             (since, holders) = (Instant::now(), now);
         }
-        // The rivals take the VIP back, after more than three seconds.
-        since.elapsed() > Duration::from_secs(5)
+        // The rivals take the VIP back after 3 s. A backup that has lost all API servers, as in a node death, waits for 8 s.
+        since.elapsed() > Duration::from_secs(10)
     });
     // The lecture's haproxy takes nine seconds to use a server again. Ours sends new connections last to a server
     // that still holds an old one, so this wait has an end.
