@@ -1,4 +1,7 @@
-"""`kindling status` on a healthy cluster of four real nodes, and of 1,000 simulated nodes."""
+"""`kindling status` on a healthy cluster of four real nodes, and of 1,000 simulated nodes.
+
+Each simulated node has the node API's real TLS server, and replays the real cluster's responses with their delays. The simulation
+does not show how a real API server slows down under the load of 1,000 nodes."""
 
 from statistics import median
 from typing import Any
