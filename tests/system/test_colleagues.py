@@ -71,7 +71,7 @@ def test_secrets_are_not_written_for_a_removed_recipient(cluster, tmp_path):
 
     encrypt(decrypt("stays"), "stays", "joins")
     unchanged = sealed.read_bytes()
-    for command in ("secrets rotate", "operator add dev --role viewer", "operator revoke admin", "secrets rotate-identity --yes"):
+    for command in ("secrets rotate", f"secrets recipients add {keys['joins']}", "operator revoke admin", "secrets rotate-identity --yes"):
         assert "cannot confirm the file's recipients" in team(*command.split(), exit=78).output
     assert sealed.read_bytes() == unchanged
 
