@@ -1,15 +1,25 @@
-//! Decides whether this node's clock can be trusted, and whether a certificate is valid by it.
+//! Reads this node's clocks, and decides whether a certificate is valid by them.
 
 use std::time::Duration;
 
 use super::facts::IN_CONTAINER;
-use host::{Command, Host, date, may_exist};
+use host::{Command, Host, date, may_exist, readable_text};
 use model::node_api::views::ClockView;
 use model::paths::CLOCK_CONFIRMED;
 use time::OffsetDateTime;
 
 /// A certificate that becomes valid within this time is left alone. Its issuer's clock may be slightly ahead.
 const MAX_SKEW: time::Duration = time::Duration::minutes(10);
+/// The unit of the times in /proc, on amd64 and arm64.
+const TICKS_PER_SEC: u64 = 100;
+
+/// Returns the age of the init process. The kernel's uptime would not do: a container's reboot does not reset it.
+pub fn uptime_secs(host: &dyn Host) -> u64 {
+    // The start time is the 20th field after the name, which is in parentheses (proc_pid_stat(5)).
+    let stat = readable_text(host, "/proc/1/stat").unwrap_or_default();
+    let ticks = stat.rsplit(')').next().and_then(|it| it.split_whitespace().nth(19)?.parse::<u64>().ok());
+    (host.clock().up as u64).saturating_sub(ticks.unwrap_or(0) / TICKS_PER_SEC)
+}
 
 pub fn view(host: &dyn Host) -> ClockView {
     // The report has the source in its second field, the offset in the fifth, and the leap status in the last (chronyc(1)).

@@ -5,7 +5,7 @@ use crate::api::{mask_of, uploads};
 use crate::backup::fence;
 use crate::bootstrap::crash_log;
 use crate::system::health::{gather, units};
-use crate::system::{maintenance, status_record, vip_state};
+use crate::system::{clock, maintenance, status_record, vip_state};
 use host::error::StepError;
 use host::{Host, may_exist, readable_text};
 use model::health::{Diagnosis, Log, Unit, diagnose};
@@ -27,7 +27,7 @@ pub fn check(host: &dyn Host, spec: &Result<NodeSpec, StepError>) -> NodeStatus 
     let mut status = NodeStatus {
         image: system::image_version(host),
         boot_id: maintenance::boot_id(host),
-        uptime_secs: host.clock().up as u64,
+        uptime_secs: clock::uptime_secs(host),
         joined: facts.joined,
         owns_vip: spec.as_ref().is_ok_and(vip_state::owns_vip),
         has_etcd_data: may_exist(host, ETCD_MEMBER),

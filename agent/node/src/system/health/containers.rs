@@ -6,6 +6,7 @@ use serde_json::Value;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
+use crate::system::clock::uptime_secs;
 use crate::system::kubeadm_files::components_of;
 use crate::system::query::{query, unparsable};
 use host::Host;
@@ -56,7 +57,7 @@ pub(super) fn static_pod(host: &dyn Host, name: &str, list: &[Instance]) -> Stat
     pod.age_secs = host.wall_clock().saturating_sub(*created);
     pod.restarts = container.restarts;
     // A run that a reboot has ended says nothing about a loop.
-    let boot = host.wall_clock().saturating_sub(host.clock().up as u64);
+    let boot = host.wall_clock().saturating_sub(uptime_secs(host));
     let previous = instances.next().filter(|it| pod.may_be_looping() && it.created >= boot);
     pod.previous = previous.and_then(|it| previous_run(host, it, *created));
     pod

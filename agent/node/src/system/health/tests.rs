@@ -65,9 +65,16 @@ fn time_server_that_misses_two_polls_is_dead_although_chrony_still_selects_it() 
 
 #[test]
 fn previous_container_of_a_static_pod_counts_only_if_it_ran_in_this_boot() {
-    for (uptime_secs, is_known) in [(100, true), (30, false)] {
+    // In a container, init starts long after the kernel.
+    for (kernel_secs, init_secs, is_known) in
+        [(100, 100, true), (30, 30, false), (900, 100, true), (900, 30, false)]
+    {
         let host = scripted(&[]);
-        host.sleep(Duration::from_secs(uptime_secs) - host.now());
+        host.sleep(Duration::from_secs(kernel_secs) - host.now());
+        let ticks = (kernel_secs - init_secs) * 100;
+        let stat =
+            format!("1 (systemd) S 0 1 1 0 -1 4194560 9 8 7 6 5 4 3 2 20 0 1 0 {ticks} 23588864 3500\n");
+        host.put("/proc/1/stat", &stat);
         let ago = |secs| host.wall_clock() - secs;
         let container = |attempt: u32, secs| {
             json!({
