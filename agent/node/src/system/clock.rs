@@ -10,15 +10,29 @@ use time::OffsetDateTime;
 
 /// A certificate that becomes valid within this time is left alone. Its issuer's clock may be slightly ahead.
 const MAX_SKEW: time::Duration = time::Duration::minutes(10);
-/// The unit of the times in /proc, on amd64 and arm64.
+/// USER_HZ, the unit of the times in /proc, on amd64 and arm64.
 const TICKS_PER_SEC: u64 = 100;
 
-/// Returns the age of the init process. The kernel's uptime would not do: a container's reboot does not reset it.
-pub fn uptime_secs(host: &dyn Host) -> u64 {
+/// Returns how many seconds after the kernel the init process started. A node's boot counts from there, because a node
+/// in a system container shares its host's kernel.
+fn init_start_secs(host: &dyn Host) -> Option<u64> {
     // The start time is the 20th field after the name, which is in parentheses (proc_pid_stat(5)).
-    let stat = readable_text(host, "/proc/1/stat").unwrap_or_default();
-    let ticks = stat.rsplit(')').next().and_then(|it| it.split_whitespace().nth(19)?.parse::<u64>().ok());
-    (host.clock().up as u64).saturating_sub(ticks.unwrap_or(0) / TICKS_PER_SEC)
+    let stat = readable_text(host, "/proc/1/stat")?;
+    let ticks: u64 = stat.rsplit(')').next()?.split_whitespace().nth(19)?.parse().ok()?;
+    Some(ticks / TICKS_PER_SEC)
+}
+
+/// Returns the node's boot time, in seconds since the Unix epoch.
+pub fn boot_time(host: &dyn Host) -> Option<i64> {
+    let stat = readable_text(host, "/proc/stat")?;
+    let kernel: i64 = stat.lines().find_map(|line| line.strip_prefix("btime "))?.trim().parse().ok()?;
+    kernel.checked_add_unsigned(init_start_secs(host)?)
+}
+
+/// Returns the time since the node's boot. If the start of init is unknown, the result is the upper bound, the kernel's
+/// uptime, so that no grace period hides a fault.
+pub fn uptime_secs(host: &dyn Host) -> u64 {
+    (host.clock().up as u64).saturating_sub(init_start_secs(host).unwrap_or(0))
 }
 
 pub fn view(host: &dyn Host) -> ClockView {

@@ -3,10 +3,11 @@
 use std::path::Path;
 
 use super::init;
-use super::ready::{boot_time, renewed_since_boot, runs_since};
+use super::ready::{renewed_since_boot, runs_since};
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::bootstrap::requests::retry_under_lease;
 use crate::system::api::API_SERVER_DOWN_REMEDY;
+use crate::system::clock::boot_time;
 use crate::system::cluster_dns::{MAX_POLL_INTERVAL, evaluate_spread, spread_pods};
 use host::api::admin_client::AdminClient;
 use host::api::dns;

@@ -8,6 +8,7 @@
 use crate::bootstrap::etcd::health::Healthy;
 use crate::bootstrap::reconcile::{CheckResult, Context, Reconcile};
 use crate::system::api::{API_SERVER_DOWN_REMEDY, ENDPOINT_UNREACHABLE_REMEDY, as_kubelet};
+use crate::system::clock::boot_time;
 use crate::system::{events, maintenance, systemd};
 use host::api::objects::{Lease, Node, PRESSURES, Pod};
 use host::api::paths::KUBE_SYSTEM;
@@ -15,7 +16,7 @@ use host::api::read::Reader;
 use host::error::StepError;
 use host::kube::KubeError;
 use host::retry::{Attempt, Reason, RetryPolicy, wait};
-use host::{Command, Host, exists, may_exist, readable_text};
+use host::{Command, Host, exists, may_exist};
 use model::paths::{BOOT_COUNTED, COUNTED_IN_CONTAINER, VRRP_WAITS, unit};
 use model::role::NodeSpec;
 use model::role::components::Component;
@@ -275,24 +276,6 @@ pub(super) fn renewed_since_boot(host: &dyn Host, lease: &Lease) -> bool {
 /// The start time matters because the API may still show a Running status from before a power loss.
 pub(super) fn runs_since(pod: &Pod, boot: Option<i64>) -> bool {
     boot.is_some_and(|boot| pod.runs_since(boot))
-}
-
-/// Returns the node's boot time, in seconds since the Unix epoch.
-///
-/// The value is the start time of PID 1, not of the kernel. A node that runs in a system container shares its host's
-/// kernel, which started earlier.
-pub(super) fn boot_time(host: &dyn Host) -> Option<i64> {
-    let kernel: i64 = readable_text(host, "/proc/stat")?
-        .lines()
-        .find_map(|l| l.strip_prefix("btime "))?
-        .trim()
-        .parse()
-        .ok()?;
-    let stat = readable_text(host, "/proc/1/stat")?;
-    // starttime is field 22 (proc_pid_stat(5)), or index 19 after the parenthesized process name. Its unit is
-    // USER_HZ ticks, which Linux fixes at 100 per second.
-    let ticks: i64 = stat.rsplit(')').next()?.split_whitespace().nth(19)?.parse().ok()?;
-    Some(kernel + ticks / 100)
 }
 
 /// Returns the names of other Nodes that have the same machine ID or product UUID as the Node `own`. A duplicate ID
